@@ -60,7 +60,7 @@ public final class StoreSubject: Sendable {
         into destination: UnsafeMutableRawBufferPointer,
         milliseconds: UInt64
     ) -> Int {
-        let now = Tick(milliseconds: milliseconds)
+        let now = Tick(at: WallTime(milliseconds: milliseconds))
         var misses = 0
         for number in numbers where !read(keys[Int(number)], into: destination, now: now) {
             misses &+= 1
@@ -76,8 +76,8 @@ public final class StoreSubject: Sendable {
         value: UnsafeRawBufferPointer,
         milliseconds: UInt64
     ) -> Int {
-        let now = Tick(milliseconds: milliseconds)
-        let time = milliseconds << 16
+        let now = Tick(at: WallTime(milliseconds: milliseconds))
+        let time = ClockReading(at: WallTime(milliseconds: milliseconds))
         var failures = 0
         for number in numbers where !write(keys[Int(number)], value, ttl: nil, now: now, time: time) {
             failures &+= 1
@@ -88,7 +88,8 @@ public final class StoreSubject: Sendable {
     /// Reads each element of `numbers` as a key, in order. A miss stores a value, as it would in a cache with a loader.
     /// - Returns: The number of hits.
     public func replay(_ numbers: [UInt64], valueBytes: Int, milliseconds: UInt64) -> Int {
-        let now = Tick(milliseconds: milliseconds)
+        let now = Tick(at: WallTime(milliseconds: milliseconds))
+        let firstReading = ClockReading(at: WallTime(milliseconds: milliseconds))
         let value = [UInt8](repeating: 1, count: valueBytes)
         return withUnsafeTemporaryAllocation(byteCount: valueBytes, alignment: 16) { buffer in
             var hits = 0
@@ -103,7 +104,7 @@ public final class StoreSubject: Sendable {
                             KeyID(hash: secret.hash(key), cache: cache),
                             key.bytes,
                             value: value.bytes,
-                            stamp: Stamp(clock: milliseconds << 16 + UInt64(position), origin: 1),
+                            stamp: Stamp(clock: ClockReading(rawValue: firstReading.rawValue + UInt64(position)), origin: 1),
                             ttl: nil,
                             kind: .fill,
                             now: now
@@ -119,7 +120,7 @@ public final class StoreSubject: Sendable {
 
     /// Copies a key's value into `destination` and returns whether the key was found.
     public func copy(_ key: UnsafeRawBufferPointer, into destination: UnsafeMutableRawBufferPointer, milliseconds: UInt64) -> Bool {
-        read(key, into: destination, now: Tick(milliseconds: milliseconds))
+        read(key, into: destination, now: Tick(at: WallTime(milliseconds: milliseconds)))
     }
 
     /// Writes one key.
@@ -127,7 +128,13 @@ public final class StoreSubject: Sendable {
     /// - Returns: Whether the value was stored.
     @discardableResult
     public func set(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, ttl: Duration? = nil, milliseconds: UInt64) -> Bool {
-        write(key, value, ttl: ttl, now: Tick(milliseconds: milliseconds), time: milliseconds << 16)
+        write(
+            key,
+            value,
+            ttl: ttl,
+            now: Tick(at: WallTime(milliseconds: milliseconds)),
+            time: ClockReading(at: WallTime(milliseconds: milliseconds))
+        )
     }
 
     @inline(__always)
@@ -140,10 +147,16 @@ public final class StoreSubject: Sendable {
     }
 
     @inline(__always)
-    private func write(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, ttl: Duration?, now: Tick, time: UInt64) -> Bool {
+    private func write(
+        _ key: UnsafeRawBufferPointer,
+        _ value: UnsafeRawBufferPointer,
+        ttl: Duration?,
+        now: Tick,
+        time: ClockReading
+    ) -> Bool {
         let id = KeyID(hash: secret.hash(key), cache: cache)
         return store.set(id, key.bytes, value: value.bytes, ttl: ttl, now: now) { existing in
-            Stamp(clock: max(time, existing.clock + 1), origin: 1)
+            Stamp(clock: max(time, existing.clock.successor), origin: 1)
         }.0 == .stored
     }
 
@@ -151,13 +164,13 @@ public final class StoreSubject: Sendable {
 
     /// Removes up to `entriesMax` expired entries.
     public func expire(entriesMax: Int, milliseconds: UInt64) -> Int {
-        store.expire(now: Tick(milliseconds: milliseconds), entriesMax: entriesMax)
+        store.expire(now: Tick(at: WallTime(milliseconds: milliseconds)), entriesMax: entriesMax)
     }
 
     /// Releases unused memory.
     /// - Returns: Whether more work remains.
     public func sweep(bytesMax: Int, milliseconds: UInt64) -> Bool {
-        store.sweep(now: Tick(milliseconds: milliseconds), bytesMax: bytesMax)
+        store.sweep(now: Tick(at: WallTime(milliseconds: milliseconds)), bytesMax: bytesMax)
     }
 
     /// Changes the memory limit without waiting for the store to shrink.

@@ -9,7 +9,7 @@ extension ByteCache {
     /// - Parameter body: Receives the value. The closure may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let untyped = synchronousCache(key), !untyped.owner.updateQueue.blocksRead(of: key) else { return nil }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         let key = untyped.descriptor.key(key)
         let outcome = untyped.owner.read(key.hash, untyped.cluster.routing) {
             var isComplete = false
@@ -40,7 +40,7 @@ extension ByteCache {
     /// Stores a value. If the write cannot be synchronous, changes nothing and returns false. Use ``set(_:_:ttl:)`` in that case.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(writing: key), value.readableBytes <= untyped.cluster.valueBytesMax else { return false }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         let key = untyped.descriptor.key(key)
         guard untyped.replicaWriter.otherReplicas(key.hash).isEmpty else { return false }
         // Another peer may have just become a replica. `writeNow` still sends it the value, but we do not wait for an acknowledgement.
@@ -64,7 +64,7 @@ extension ByteCache {
     /// Updates a key atomically. If the update cannot be synchronous, changes nothing and returns nil. Use ``change(_:_:)`` in that case.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(writing: key) else { return nil }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         let key = untyped.descriptor.key(key)
         let owner = untyped.owner
         for _ in 0..<Self.synchronousAttemptsMax {
@@ -108,7 +108,7 @@ extension ByteCache {
         case .store(let value, let ttl, let tags):
             .value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags)
         case .replace(let value):
-            .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
+            .value(value, ttl: found?.ttl?.duration, isFill: false, tags: found?.tags ?? .empty)
         }
     }
 

@@ -82,7 +82,7 @@ package struct ByteCache: Sendable {
             if untyped.owner.updateQueue.hasLocks {
                 await untyped.owner.updateQueue.waitToRead(key)
             }
-            let readDeadline = hasLoader ? .max : deadline
+            let readDeadline = hasLoader ? .distantFuture : deadline
             let found = try await Deadline.limit(to: readDeadline) { try await untyped.client.read(untyped.descriptor.key(key)) }
             return found.map(Entry.init)
         }
@@ -108,7 +108,8 @@ package struct ByteCache: Sendable {
     }
 
     /// Reads distinct keys in bulk, and then individually those that the bulk read has left unresolved.
-    private static func readValues(of list: KeyList, in untyped: UntypedCache, until deadline: Int64) async throws -> [ByteBuffer?] {
+    private static func readValues(of list: KeyList, in untyped: UntypedCache, until deadline: MonotonicTime) async throws -> [ByteBuffer?]
+    {
         var values = [ByteBuffer?](repeating: nil, count: list.count)
         var unresolved: [Int] = []
         let batchResults = try await Deadline.limit(to: deadline) { try await untyped.client.readMany(list) }
@@ -168,7 +169,7 @@ package struct ByteCache: Sendable {
     /// Stores several values with one request per owner. If a key occurs more than once, its last value wins.
     package func setMany(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async throws {
         try await measured(.set) { untyped in
-            let start = ClusterClock.monotonicNanoseconds
+            let start = ClusterClock.monotonicNow
             var seen: Set<[UInt8]> = []
             var pairs: [BatchWriter.Pair] = []
             for (key, value) in values.reversed() {
@@ -186,7 +187,7 @@ package struct ByteCache: Sendable {
     package func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
         do {
             return try await measured(.set) { untyped in
-                let start = ClusterClock.monotonicNanoseconds
+                let start = ClusterClock.monotonicNow
                 for (key, _) in values {
                     try await untyped.preconditions.prepare(key)
                 }
@@ -233,7 +234,7 @@ package struct ByteCache: Sendable {
 
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
         let untyped = cache
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(operation, since: start) }
         do {
             try rejectIfVersioned(of: untyped)
@@ -251,7 +252,7 @@ package struct ByteCache: Sendable {
 
 extension ByteCache.Entry {
     init(_ found: FoundValue) {
-        self.init(value: found.bytes, ttl: found.ttl, stamp: found.stamp)
+        self.init(value: found.bytes, ttl: found.ttl?.duration, stamp: found.stamp)
         tags = found.tags
     }
 }

@@ -43,7 +43,7 @@ extension Cache {
 
     /// - Parameter decoded: Returns the decoded value. It is called only if the near cache stores decoded values.
     func insertIntoNearCache(_ found: FoundValue, _ key: HashedKey, token: NearStore.Token, isWrite: Bool, decoded: () -> Value?) {
-        guard found.ttlMilliseconds != 0, !untyped.fences.hasPendingInvalidation(of: key, tags: found.tags) else { return }
+        guard found.ttl != .zero, !untyped.fences.hasPendingInvalidation(of: key, tags: found.tags) else { return }
         var tags: NearTags?
         if !found.tags.isEmpty {
             guard let current = NearTags(found.tags, in: untyped.index, stamp: found.stamp, log: untyped.entries.store.tagLog) else {
@@ -65,7 +65,7 @@ extension Cache {
             for: key,
             bytes: byteCount + found.tags.bytes.count,
             stamp: found.stamp,
-            ttlMilliseconds: found.ttlMilliseconds,
+            ttl: found.ttl,
             token: token,
             isWrite: isWrite
         )

@@ -37,7 +37,7 @@ extension Cache {
 
     @usableFromInline
     func findOrLoad(_ bytes: [UInt8], oldIsFallback: Bool = false, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
             return try await find(bytes, oldIsFallback: oldIsFallback, load: load)

@@ -39,7 +39,7 @@ extension Cache {
         if requested.isEmpty {
             return values
         }
-        let start = Self.monotonicNanoseconds
+        let start = Self.monotonicNow
         defer { recordGetManyDuration(since: start) }
         values.reserveCapacity(values.count + requested.count)
         let (results, deadline) = try await findMany(list)
@@ -94,17 +94,17 @@ extension Cache {
     }
 
     @usableFromInline
-    static var monotonicNanoseconds: Int64 { ClusterClock.monotonicNanoseconds }
+    static var monotonicNow: MonotonicTime { ClusterClock.monotonicNow }
 
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
-    func recordGetManyDuration(since start: Int64) {
+    func recordGetManyDuration(since start: MonotonicTime) {
         untyped.statistics.metrics.operations.record(.getMany, since: start)
     }
 
     /// Reads the keys in bulk. Returns the call's deadline and one result per key.
     @usableFromInline
-    func findMany(_ keys: KeyList) async throws -> (results: [BatchResult], deadline: Int64) {
+    func findMany(_ keys: KeyList) async throws -> (results: [BatchResult], deadline: MonotonicTime) {
         do {
             let deadline = untyped.client.readDeadline(keyCount: keys.count)
             try await untyped.preconditions.prepare()
@@ -121,7 +121,7 @@ extension Cache {
     }
 
     @usableFromInline
-    func findIndividually(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
+    func findIndividually(_ keys: [Key], until deadline: MonotonicTime) async throws -> [(Key, Value)] {
         do {
             let values = try await Deadline.limit(to: deadline) {
                 try await ConcurrentLoads(of: untyped.descriptor).run(count: keys.count) { index in
@@ -165,7 +165,7 @@ extension Cache {
     ///
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.set, since: start) }
         do {
             var pairs: [BatchWriter.Pair] = []
@@ -187,7 +187,7 @@ extension Cache {
 
     /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
     public func removeMany(_ keys: some Sequence<Key>) async throws {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(nil)

@@ -13,7 +13,7 @@ extension Cache {
     /// - Throws: The errors of ``set(_:_:ttl:)``. Throws `.invalidConfiguration` if there are more than 192 tags. Throws
     ///   `.incompatibleCache` if there are more than seven tags and a member runs a PeerCache version that cannot store that many.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.set, since: start) }
         do {
             try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.descriptor.tagsToWrite(tags))

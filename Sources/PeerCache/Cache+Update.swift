@@ -72,7 +72,7 @@ extension Cache {
             guard let found, let value = decodeWithoutReload(found, of: hashedKey) else {
                 return (.keep, nil)
             }
-            if Self.isRemainingTTL(found.ttl, closeTo: newTTL) {
+            if Self.isRemainingTTL(found.ttl?.duration, closeTo: newTTL) {
                 return (.keep, value)
             }
             return (.write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)

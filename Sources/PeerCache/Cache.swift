@@ -91,7 +91,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     @usableFromInline
     func set(bytes: [UInt8], _ value: Value, ttl: Duration?) async throws {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.set, since: start) }
         do {
             try await write(bytes, value, ttl: ttl)
@@ -109,8 +109,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         let ttl = untyped.entries.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await untyped.client.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable, let token else { return }
-        let remaining = untyped.cluster.millisecondsLeft(of: ttl, since: written.stamp)
-        let stored = FoundValue(bytes: encoded.compacted(), stamp: written.stamp, ttlMilliseconds: remaining, source: .own, tags: tags)
+        let remaining = untyped.cluster.timeLeft(of: ttl, since: written.stamp)
+        let stored = FoundValue(bytes: encoded.compacted(), stamp: written.stamp, ttl: remaining, source: .own, tags: tags)
         insertIntoNearCache(stored, key, token: token, isWrite: true) { decode(stored.bytes) }
     }
 
@@ -145,7 +145,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     }
 
     private func remove(_ key: Key, version: UInt64?) async throws {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(version)
@@ -270,7 +270,7 @@ extension Cache {
 
     @usableFromInline
     func find(_ bytes: [UInt8]) async throws -> Value? {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
             return try await findWithoutMetrics(bytes)
@@ -281,7 +281,7 @@ extension Cache {
 
     @usableFromInline
     func findIfPresent(_ bytes: [UInt8]) async throws -> Value? {
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
             let deadline = try await untyped.preconditions.prepare(bytes)
@@ -300,7 +300,7 @@ extension Cache {
         let key = untyped.descriptor.key(bytes)
         let token = untyped.nearCache.nearToken(key.hash)
         // A load has its own timeout, so the call's deadline applies only without a loader.
-        let deadline = untyped.descriptor.loader == nil ? callDeadline : .max
+        let deadline = untyped.descriptor.loader == nil ? callDeadline : .distantFuture
         let found = try await Deadline.limit(to: deadline) { try await untyped.client.read(key) }
         guard let found else { return nil }
 

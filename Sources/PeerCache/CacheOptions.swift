@@ -148,11 +148,7 @@ public struct CacheOptions: Sendable, Hashable {
     package var effectiveNearFor: Duration { nearFor ?? (quorumSizes != nil ? .zero : .seconds(1)) }
 
     /// The stale window (``staleFor``) in store ticks, rounded up.
-    package var staleWindowTicks: UInt32 {
-        let milliseconds = UInt64(staleFor.millisecondsRoundedUp)
-        let ticks = (milliseconds + Tick.milliseconds - 1) / Tick.milliseconds
-        return UInt32(clamping: ticks)
-    }
+    package var staleWindow: TickSpan { TickSpan(roundingUp: TimeSpan(staleFor)) }
 
     static let copiesMax = PlacementUpdater.copiesMax
 

@@ -4,14 +4,14 @@ internal import PeerCacheQuorum
 /// The graceful shutdown, in which other peers take over this peer's keys.
 extension CachePeer {
     /// How long a leaving peer waits for a new peer to start, if none of the current peers can take over its keys.
-    private static let successorWaitNanoseconds: Int64 = 3_000_000_000
+    private static let successorTimeout = TimeSpan.seconds(3)
 
     /// Leaves the cluster so that other peers take over this peer's slots. Then finishes the requests in flight and stops the transport.
     func leave(_ transport: PeerTransport) async {
         cluster.lifecycle.stop(transport)
         let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
         transport.leave()
-        let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
+        let deadline = ClusterClock.monotonicNow + TimeSpan(configuration.handOverTimeout)
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
         let isHandoffComplete = await waitForHandoff(transport, others, deadline)
 
@@ -55,7 +55,7 @@ extension CachePeer {
     }
 
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
-    private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
+    private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: MonotonicTime) async -> Bool {
         // The slots to hand off are not known until the placement excludes this peer, so check `myIndex` first.
         func isDone() -> Bool {
             cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers
@@ -63,11 +63,11 @@ extension CachePeer {
         func hasSuccessor() -> Bool {
             Self.mayHaveSuccessor(transport.view, others)
         }
-        while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
+        while !isDone(), !Task.isCancelled, ClusterClock.monotonicNow < deadline {
             if hasSuccessor() {
                 await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
             } else {
-                let successorDeadline = min(deadline, ClusterClock.monotonicNanoseconds + Self.successorWaitNanoseconds)
+                let successorDeadline = min(deadline, ClusterClock.monotonicNow + Self.successorTimeout)
                 guard await cluster.changes.wait(until: successorDeadline, for: { isDone() || hasSuccessor() }) else { break }
             }
         }

@@ -9,6 +9,6 @@ extension CachePeer {
     /// The maximum size of a cached value, in bytes.
     package var valueBytesMax: Int { cluster.valueBytesMax }
     package var valueLimitDescription: String { cluster.valueLimitDescription }
-    /// The cluster's time, in milliseconds since 1970. Reading it takes a lock.
-    package var clusterMilliseconds: UInt64 { cluster.milliseconds }
+    /// The cluster's time. Reading it takes a lock.
+    package var clusterTime: WallTime { cluster.time }
 }

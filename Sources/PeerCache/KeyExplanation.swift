@@ -89,7 +89,7 @@ extension KeyExplanation {
                 hash: key.hash,
                 cache: cache.index.value,
                 key: view.bytes,
-                nowMilliseconds: ClusterClock.monotonicMilliseconds
+                now: ClusterClock.monotonicNow.roundedDownToMilliseconds
             )
         }
         self.init(
@@ -114,10 +114,10 @@ extension KeyExplanation {
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true
-                let counter = stamp.clock & Self.stampCounterMask
-                self.stamp = "\(stamp.milliseconds).\(counter)@\(String(stamp.origin, radix: 16))"
-                ageMilliseconds = Int64(clamping: cluster.milliseconds) - Int64(clamping: stamp.milliseconds)
-                ttlLeftMilliseconds = ttl.map { Int64(clamping: $0) }
+                let counter = stamp.clock.rawValue & Self.stampCounterMask
+                self.stamp = "\(stamp.time.milliseconds).\(counter)@\(String(stamp.origin, radix: 16))"
+                ageMilliseconds = (cluster.time - stamp.time).milliseconds
+                ttlLeftMilliseconds = ttl.map { Int64(clamping: $0.milliseconds) }
                 lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)
             case .inspected(.missing(let miss?, let age, let removal, let cause)):
                 dropReason = cause?.name
@@ -130,7 +130,7 @@ extension KeyExplanation {
                     default:
                         nil
                     }
-                lastEvent = KeyEvent(loss: MissReason(miss), millisecondsAgo: age.map { Int64(clamping: $0) }, peer: peer?.description)
+                lastEvent = KeyEvent(loss: MissReason(miss), millisecondsAgo: age?.milliseconds, peer: peer?.description)
             case .unanswered(.cancelled):
                 throw CancellationError()
             case .unanswered:

@@ -52,7 +52,7 @@ extension CachePeer {
         if routing.view == nil {
             reasons.append("no member list yet")
         }
-        for value in everywhereValues.all where value.ageMilliseconds == nil {
+        for value in everywhereValues.all where value.age == nil {
             reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")
         }
         return reasons

@@ -136,7 +136,12 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
 
 extension PeerSnapshot.Region {
     init(_ status: RegionLink.Status) {
-        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.lag, keysWaiting: status.waiting)
+        self.init(
+            name: status.name,
+            isReached: status.isReachable,
+            behindMilliseconds: status.lag.milliseconds,
+            keysWaiting: status.waiting
+        )
     }
 }
 

@@ -159,7 +159,7 @@ package final class Engine: Sendable {
         _ = store.expire(now: now, entriesMax: TickLimits.expiredEntries)
         _ = store.sweep(now: now, bytesMax: TickLimits.sweptBytes)
         store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
-        _ = coherence.near.sweep(nowMilliseconds: ClusterClock.monotonicMilliseconds, entriesMax: TickLimits.nearEntries)
+        _ = coherence.near.sweep(now: ClusterClock.monotonicNow.roundedDownToMilliseconds, entriesMax: TickLimits.nearEntries)
 
         nearRenewer.tick()
         pendingRemovals.tick()

@@ -2,8 +2,8 @@
 package final class LogThrottle<Topic: Hashable & Sendable>: Sendable {
     private let interval: Duration?
     private let topicsMax: Int
-    /// The monotonic time at which each topic was last admitted, in nanoseconds.
-    private let admittedAt = Lock<[Topic: Int64]>([:])
+    /// The monotonic time at which each topic was last admitted.
+    private let admittedAt = Lock<[Topic: MonotonicTime]>([:])
 
     /// - Parameters:
     ///   - interval: The time after which a topic is admitted again, or `nil` to admit it only once.
@@ -15,10 +15,10 @@ package final class LogThrottle<Topic: Hashable & Sendable>: Sendable {
 
     /// Returns whether to log the topic now. If so, the topic counts as logged.
     package func admits(_ topic: Topic) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         return admittedAt.withLock { admittedAt in
             if let last = admittedAt[topic] {
-                guard let interval, Duration.nanoseconds(now - last) >= interval else { return false }
+                guard let interval, (now - last).duration >= interval else { return false }
             } else if admittedAt.count >= topicsMax {
                 return false
             }

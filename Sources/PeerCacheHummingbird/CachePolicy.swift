@@ -2,6 +2,7 @@
 internal import HTTPTypes
 internal import Hummingbird
 internal import PeerCache
+internal import PeerCacheCore
 internal import PeerCacheStore
 
 /// The caching policy of a response, which says which clients may receive it and for how long.
@@ -18,11 +19,11 @@ struct CachePolicy: Sendable, Hashable {
 
     var audience: Audience
     /// How long the response is fresh after it was generated.
-    var freshMilliseconds: UInt64
+    var freshFor: TimeToLive
     /// How long an expired response may be served while a new response is being generated.
-    var staleWhileRevalidateMilliseconds: UInt64
+    var staleWhileRevalidate: TimeToLive
     /// How long an expired response may be served in place of an error.
-    var staleIfErrorMilliseconds: UInt64
+    var staleIfError: TimeToLive
 }
 
 extension CachePolicy {
@@ -36,13 +37,13 @@ extension CachePolicy {
         let explicitSeconds = directives.sharedMaxAge ?? directives.maxAge
         if let explicitSeconds {
             guard explicitSeconds > 0 else { throw .cacheControl }
-            freshMilliseconds = UInt64(explicitSeconds) * 1000
+            freshFor = TimeToLive(capping: .seconds(explicitSeconds))
         } else {
             guard allowsDefaultLifetime else { throw .status }
             // Skip a response that has `Expires` but no `max-age`. That header is mostly used to mark a response as already expired.
             guard !response.headers.contains(.expires) else { throw .expires }
-            guard let ttl = options.ttl, ttl.wholeMilliseconds > 0 else { throw .noLifetime }
-            freshMilliseconds = ttl.wholeMilliseconds
+            guard let ttl = options.ttl, ttl >= .milliseconds(1) else { throw .noLifetime }
+            freshFor = TimeToLive(capping: ttl)
         }
 
         if directives.isPublic {
@@ -54,9 +55,9 @@ extension CachePolicy {
         }
         guard audience.includes(requestDirectives) else { throw .credentials }
 
-        let staleMax = directives.mustRevalidate ? 0 : options.staleFor.wholeMilliseconds
-        staleWhileRevalidateMilliseconds = Self.staleWindow(seconds: directives.staleWhileRevalidate, millisecondsMax: staleMax)
-        staleIfErrorMilliseconds = Self.staleWindow(seconds: directives.staleIfError, millisecondsMax: staleMax)
+        let staleMax = directives.mustRevalidate ? .zero : TimeToLive(capping: options.staleFor)
+        staleWhileRevalidate = Self.staleWindow(seconds: directives.staleWhileRevalidate, limit: staleMax)
+        staleIfError = Self.staleWindow(seconds: directives.staleIfError, limit: staleMax)
     }
 
     /// Returns whether a response with this status may be cached without specifying a lifetime. Throws if it may never be cached.
@@ -80,10 +81,10 @@ extension CachePolicy {
         guard fields[.contentType]?.hasPrefix("text/event-stream") != true else { throw .eventStream }
     }
 
-    /// Returns a stale window in milliseconds. The maximum also applies if the response specifies no window.
-    private static func staleWindow(seconds: Int?, millisecondsMax: UInt64) -> UInt64 {
-        guard let seconds else { return millisecondsMax }
-        return min(UInt64(seconds) * 1000, millisecondsMax)
+    /// Returns a stale window. The maximum also applies if the response specifies no window.
+    private static func staleWindow(seconds: Int?, limit: TimeToLive) -> TimeToLive {
+        guard let seconds else { return limit }
+        return min(TimeToLive(capping: .seconds(seconds)), limit)
     }
 }
 
@@ -105,14 +106,13 @@ extension CachePolicy {
     static let secondsMax: UInt64 = 1 << 40
 }
 
-extension Duration {
-    /// The duration in whole milliseconds, or zero if it is negative.
-    var wholeMilliseconds: UInt64 {
-        let (seconds, attoseconds) = components
-        guard seconds >= 0, attoseconds >= 0 else { return 0 }
+extension TimeToLive {
+    /// Converts a duration to whole milliseconds, and caps it at ``CachePolicy/secondsMax``. A negative duration becomes zero.
+    init(capping duration: Duration) {
+        let (seconds, attoseconds) = Swift.max(.zero, duration).components
         let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
         let wholeSeconds = min(UInt64(seconds), CachePolicy.secondsMax)
-        return wholeSeconds * 1000 + UInt64(attoseconds / attosecondsPerMillisecond)
+        self.init(milliseconds: wholeSeconds * 1000 + UInt64(attoseconds / attosecondsPerMillisecond))
     }
 }
 #endif

@@ -3,6 +3,7 @@ internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore
 internal import PeerCache
+internal import PeerCacheCore
 
 /// The error for cached bytes that are not a valid response.
 struct MalformedResponseError: Error {}
@@ -59,8 +60,10 @@ extension ByteBuffer {
 
     private mutating func writePage(_ page: Page) throws {
         let policy = page.policy
-        writeMultipleIntegers(policy.audience.rawValue, page.generatedAt)
-        writeMultipleIntegers(policy.freshMilliseconds, policy.staleWhileRevalidateMilliseconds, policy.staleIfErrorMilliseconds)
+        writeMultipleIntegers(policy.audience.rawValue, page.generatedAt.milliseconds)
+        writeInteger(policy.freshFor.milliseconds)
+        writeInteger(policy.staleWhileRevalidate.milliseconds)
+        writeInteger(policy.staleIfError.milliseconds)
 
         writeInteger(UInt16(clamping: page.status.code))
         try writeShortString(page.status.reasonPhrase)
@@ -118,12 +121,12 @@ extension ByteBuffer {
     private mutating func readPage() throws -> Page {
         let rawAudience = try readRequiredInteger(as: UInt8.self)
         guard let audience = CachePolicy.Audience(rawValue: rawAudience) else { throw MalformedResponseError() }
-        let generatedAt = try readRequiredInteger(as: UInt64.self)
+        let generatedAt = WallTime(milliseconds: try readRequiredInteger(as: UInt64.self))
         let policy = CachePolicy(
             audience: audience,
-            freshMilliseconds: try readMilliseconds(),
-            staleWhileRevalidateMilliseconds: try readMilliseconds(),
-            staleIfErrorMilliseconds: try readMilliseconds()
+            freshFor: try readLifetime(),
+            staleWhileRevalidate: try readLifetime(),
+            staleIfError: try readLifetime()
         )
 
         let code = Int(try readRequiredInteger(as: UInt16.self))
@@ -148,10 +151,10 @@ extension ByteBuffer {
         return fields
     }
 
-    private mutating func readMilliseconds() throws -> UInt64 {
+    private mutating func readLifetime() throws -> TimeToLive {
         let milliseconds = try readRequiredInteger(as: UInt64.self)
         guard milliseconds < Self.millisecondsLimit else { throw MalformedResponseError() }
-        return milliseconds
+        return TimeToLive(milliseconds: milliseconds)
     }
 
     private mutating func readRequiredInteger<Value: FixedWidthInteger>(as type: Value.Type) throws -> Value {

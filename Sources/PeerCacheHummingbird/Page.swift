@@ -9,15 +9,15 @@ final class Page: Sendable {
     /// A copy of the response with `Age` and `Cache-Status` headers added.
     private struct AgedResponse {
         /// The age that the headers state, or nil if they have not been added yet.
-        var seconds: UInt64?
+        var seconds: Int?
         var response: Response
     }
 
     let response: Response
     let body: ByteBuffer
     let policy: CachePolicy
-    /// The cluster time at which the response was generated, in milliseconds since 1970.
-    let generatedAt: UInt64
+    /// The cluster time at which the response was generated.
+    let generatedAt: WallTime
     /// The ``RequestDirectives/scheme`` of the request that generated the page. It is nil if an older PeerCache version stored the page.
     let scheme: String?
     /// The entity tag, without the `W/` prefix of a weak tag.
@@ -29,7 +29,7 @@ final class Page: Sendable {
     var status: HTTPResponse.Status { response.status }
 
     /// Creates a page. It removes hop-by-hop headers from `fields`, and adds an `ETag` to a 200 response that has none.
-    init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, policy: CachePolicy, generatedAt: UInt64, scheme: String?) {
+    init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, policy: CachePolicy, generatedAt: WallTime, scheme: String?) {
         var fields = fields
         fields.removeAll { !Self.isStored($0.name) }
         if !fields.contains(.eTag), status == .ok {
@@ -60,10 +60,10 @@ final class Page: Sendable {
     }
 
     /// Returns the response for a request. Pass nil for `now` if the page was just generated for this request.
-    func makeResponse(to request: Request, _ directives: RequestDirectives, now: UInt64?) -> Response {
+    func makeResponse(to request: Request, _ directives: RequestDirectives, now: WallTime?) -> Response {
         var result = response
         if let now {
-            result = hitResponse(ageSeconds: age(now) / 1000)
+            result = hitResponse(ageSeconds: age(now) / .seconds(1))
         }
         if directives.isNotModified(self, request) {
             result.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
@@ -72,13 +72,13 @@ final class Page: Sendable {
         return directives.isHead ? result.createHeadResponse() : result
     }
 
-    private func hitResponse(ageSeconds: UInt64) -> Response {
+    private func hitResponse(ageSeconds: Int) -> Response {
         agedResponse.withLock { aged in
             if aged.seconds != ageSeconds {
                 aged.seconds = ageSeconds
                 aged.response.headers[.age] = String(ageSeconds)
                 // A negative value means that the page is stale.
-                let ttl = Int64(policy.freshMilliseconds / 1000) - Int64(ageSeconds)
+                let ttl = policy.freshFor.duration.components.seconds - Int64(ageSeconds)
                 aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(ttl)"]
             }
             return aged.response
@@ -93,21 +93,23 @@ final class Page: Sendable {
         return scheme == directives.scheme
     }
 
-    /// Returns the page's age in milliseconds. It is zero if the page comes from a peer whose clock is ahead.
-    private func age(_ now: UInt64) -> UInt64 {
-        now > generatedAt ? now - generatedAt : 0
+    /// Returns the page's age. It is zero if the page comes from a peer whose clock is ahead.
+    private func age(_ now: WallTime) -> TimeSpan {
+        max(.zero, now - generatedAt)
     }
 
+    private var freshUntil: WallTime { generatedAt + policy.freshFor }
+
     /// Whether the page is fresh or within its stale-while-revalidate window.
-    func isUsable(_ now: UInt64) -> Bool {
-        age(now) <= policy.freshMilliseconds + policy.staleWhileRevalidateMilliseconds
+    func isUsable(_ now: WallTime) -> Bool {
+        now <= freshUntil + policy.staleWhileRevalidate
     }
 
     /// Returns a copy of the page to serve instead of an error, or nil if its stale-if-error window has passed.
-    func staleIfError(_ now: UInt64) -> Page? {
-        guard age(now) <= policy.freshMilliseconds + policy.staleIfErrorMilliseconds else { return nil }
+    func staleIfError(_ now: WallTime) -> Page? {
+        guard now <= freshUntil + policy.staleIfError else { return nil }
         var extended = policy
-        extended.staleWhileRevalidateMilliseconds = max(extended.staleWhileRevalidateMilliseconds, extended.staleIfErrorMilliseconds)
+        extended.staleWhileRevalidate = max(extended.staleWhileRevalidate, extended.staleIfError)
         return Page(status: status, fields: response.headers, body: body, policy: extended, generatedAt: generatedAt, scheme: scheme)
     }
 }

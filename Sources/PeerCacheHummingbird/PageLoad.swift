@@ -89,16 +89,16 @@ struct PageLoad {
     /// Answers this request with the handler's response, and returns the page or the marker to cache.
     private mutating func entry(
         for response: Response,
-        startedAt: UInt64,
+        startedAt: WallTime,
         handler: (Request) async throws -> Response
     ) async throws -> Loaded<CachedResponse> {
         result = .success(response)
         guard case .success(var policy) = cache.policy(for: response, to: directives) else { return uncacheableMarker }
 
-        let age = response.ageMilliseconds
-        guard age < policy.freshMilliseconds else { return uncacheableMarker }
-        let remainingMilliseconds = applyJitter(to: policy.freshMilliseconds - age, startedAt: startedAt)
-        policy.freshMilliseconds = age + remainingMilliseconds
+        let age = response.age
+        guard age < policy.freshFor.duration else { return uncacheableMarker }
+        let remaining = applyJitter(to: policy.freshFor.duration - age, startedAt: startedAt)
+        policy.freshFor = TimeToLive(capping: age + remaining)
 
         if let extended = extendedVariants(for: response) {
             return await entry(for: extended)
@@ -121,18 +121,19 @@ struct PageLoad {
             fields: response.headers,
             body: body.bytes,
             policy: policy,
-            generatedAt: startedAt > age ? startedAt - age : 0,
+            generatedAt: startedAt - TimeSpan(age),
             scheme: directives.scheme
         )
         result = .success(page.makeResponse(to: request, directives, now: nil))
-        return Loaded(.page(page), ttl: .milliseconds(remainingMilliseconds), tags: response.headers.cacheTags)
+        return Loaded(.page(page), ttl: remaining, tags: response.headers.cacheTags)
     }
 
     /// Shortens a lifetime by the `ttlJitter` option, but not below one millisecond.
-    private func applyJitter(to milliseconds: UInt64, startedAt: UInt64) -> UInt64 {
+    private func applyJitter(to lifetime: Duration, startedAt: WallTime) -> Duration {
         let jitter = Jitter(cache.options.ttlJitter)
-        let shortened = jitter.shorten(Duration.milliseconds(milliseconds), hash: publicHash(urlKey), clock: startedAt)
-        return max(1, shortened.wholeMilliseconds)
+        let seed = ClockReading(rawValue: startedAt.milliseconds)
+        let shortened = jitter.shorten(lifetime, hash: publicHash(urlKey), clock: seed)
+        return max(.milliseconds(1), TimeToLive(capping: shortened).duration)
     }
 
     /// Reads a response's body into memory. A body that is too long is not an error, but is reported in the result.
@@ -179,9 +180,9 @@ extension HTTPResponse.Status {
 
 extension Response {
     /// The time that the response has already spent in other caches, according to its `Age` header.
-    fileprivate var ageMilliseconds: UInt64 {
-        guard let text = headers[.age], let seconds = UInt64(text) else { return 0 }
-        return min(seconds, CachePolicy.secondsMax) * 1000
+    fileprivate var age: Duration {
+        guard let text = headers[.age], let seconds = UInt64(text) else { return .zero }
+        return .seconds(min(seconds, CachePolicy.secondsMax))
     }
 
     fileprivate func replacingBody(with bytes: ByteBuffer, trailers: HTTPFields) -> Response {

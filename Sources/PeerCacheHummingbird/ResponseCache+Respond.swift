@@ -2,6 +2,7 @@
 internal import HTTPTypes
 internal import Hummingbird
 internal import PeerCache
+internal import PeerCacheCore
 internal import PeerCacheTransport
 
 extension ResponseCache {
@@ -21,7 +22,7 @@ extension ResponseCache {
         var key: String
         var variants: Variants?
         /// When the request first invalidated a page because the client demands a new response. Pages generated since then are new enough.
-        var refreshStartedAt: UInt64?
+        var refreshStartedAt: WallTime?
         /// The page that this request removed because it was too stale. See ``PageLoad/removedPage``.
         var removedPage: Page?
     }

@@ -6,6 +6,7 @@
 internal import HTTPTypes
 internal import Hummingbird
 public import PeerCache
+internal import PeerCacheCore
 
 /// A cache of HTTP responses that all instances share. Use it with ``ResponseCacheMiddleware``.
 ///
@@ -109,8 +110,8 @@ public struct ResponseCache: Sendable {
     /// The maximum key length. Longer URLs are not cached.
     static let keyBytesMax = 1024
 
-    /// The cluster time, in milliseconds since 1970.
-    var now: UInt64 { peer.clusterMilliseconds }
+    /// The cluster time.
+    var now: WallTime { peer.clusterTime }
 
     /// Returns the caching policy of a response, or the reason why it cannot be cached.
     func policy(for response: Response, to directives: RequestDirectives) -> Result<CachePolicy, BypassReason> {

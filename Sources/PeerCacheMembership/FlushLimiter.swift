@@ -27,9 +27,9 @@ struct FlushLimiter: Sendable {
 
     private mutating func refill(now: Instant) {
         let elapsed = now - refilledAt
-        let elapsedIntervals = elapsed.nanosecondsSaturating / Self.tokenInterval.nanosecondsSaturating
+        let elapsedIntervals = TimeSpan(elapsed) / TimeSpan(Self.tokenInterval)
         guard elapsedIntervals > 0 else { return }
-        let newTokens = min(Int(clamping: elapsedIntervals), Self.tokensMax - tokens)
+        let newTokens = min(elapsedIntervals, Self.tokensMax - tokens)
         tokens += newTokens
         refilledAt = now
     }

@@ -53,11 +53,10 @@ extension GossipMachine {
 
     /// Whether another present member has been running for longer than `searchTimeout`.
     private var knowsEstablishedMember: Bool {
-        let timeoutMilliseconds = UInt64(configuration.searchTimeout.millisecondsRoundedUp)
-        let searchSpan = HybridLogicalClock.reading(atMilliseconds: timeoutMilliseconds)
+        let searchTimeout = TimeSpan(configuration.searchTimeout)
         return members.values.contains { member in
-            let searchEnd = member.record.started &+ searchSpan
-            return isOtherPresentMember(member) && searchEnd < now.hlc
+            let searchEnd = member.record.started.later(by: searchTimeout)
+            return isOtherPresentMember(member) && searchEnd < now.reading
         }
     }
 

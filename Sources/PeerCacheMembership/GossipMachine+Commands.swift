@@ -57,7 +57,7 @@ extension GossipMachine {
             return
         }
 
-        changed.hlc = max(now.hlc, me.hlc &+ 1)
+        changed.hlc = max(now.reading, me.hlc.successor)
         me = changed
         raiseIncarnation(above: me.incarnation, withRecord: true)
     }

@@ -59,7 +59,7 @@ extension GossipMachine {
     }
 
     private func timeSinceDeath(of member: Member) -> Duration {
-        let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
-        return .milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
+        let diedAt = min(now.reading, member.since).time
+        return (now.reading.time - diedAt).duration
     }
 }

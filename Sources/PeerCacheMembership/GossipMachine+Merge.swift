@@ -207,7 +207,7 @@ extension GossipMachine {
         if configuration.isObserver, received.status == .suspect {
             member.status = .alive
         }
-        member.since = received.status.isPresent ? 0 : min(received.since, now.hlc)
+        member.since = received.status.isPresent ? .zero : min(received.since, now.reading)
         return member
     }
 }

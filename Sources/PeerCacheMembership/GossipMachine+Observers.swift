@@ -59,7 +59,7 @@ extension GossipMachine {
 
     /// Removes members that the received table summaries have not listed for several seconds. This is needed if the whole cluster was
     /// replaced while the observer was disconnected. The new members never knew the old members, so they cannot report them as gone.
-    mutating func dropUnlisted(_ remote: TableSummary, cutoff: UInt64) {
+    mutating func dropUnlisted(_ remote: TableSummary, cutoff: ClockReading) {
         let listed = Set(remote.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.isListed(cutoff: cutoff) {
             let id = member.record.id

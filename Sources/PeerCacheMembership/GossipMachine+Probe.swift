@@ -6,10 +6,9 @@ extension GossipMachine {
     /// The maximum number of indirect probes that this peer performs for other members at a time.
     private static let relaysMax = 256
     /// Indirect probes wait for at least this many round trips, so that a slow network alone does not trigger them.
-    private static let roundTripsBeforeIndirectProbe: Int64 = 3
+    private static let roundTripsBeforeIndirectProbe = 3
     /// Timeouts do not grow any further once the round-trip time reaches ten seconds.
-    private static let roundTripNanosecondsMax: Int64 = 10_000_000_000
-    private static let nanosecondsPerMicrosecond: Int64 = 1_000
+    private static let roundTripMax = TimeSpan.seconds(10)
 
     /// The probe period. It is longer than configured if this peer is unhealthy or the network is slow.
     private var period: Duration {
@@ -21,16 +20,16 @@ extension GossipMachine {
         }
 
         // Stretch the period by the same factor as the delay.
-        let actualMicroseconds = actualDelay.nanosecondsSaturating / Self.nanosecondsPerMicrosecond
-        let configuredMicroseconds = configuredDelay.nanosecondsSaturating / Self.nanosecondsPerMicrosecond
+        let actualMicroseconds = TimeSpan(actualDelay).microseconds
+        let configuredMicroseconds = TimeSpan(configuredDelay).microseconds
         return scaledPeriod * actualMicroseconds / max(1, configuredMicroseconds)
     }
 
     /// The delay before indirect probes start, which is at least three round trips.
     private var indirectProbeOffset: Duration {
-        let cappedRoundTrip = min(roundTrip, Self.roundTripNanosecondsMax)
-        let networkDelay = Duration.nanoseconds(cappedRoundTrip * Self.roundTripsBeforeIndirectProbe)
-        return max(scaled(configuration.indirectProbeOffset), networkDelay)
+        let cappedRoundTrip = min(roundTrip ?? .zero, Self.roundTripMax)
+        let networkDelay = cappedRoundTrip * Self.roundTripsBeforeIndirectProbe
+        return max(scaled(configuration.indirectProbeOffset), networkDelay.duration)
     }
 
     mutating func startPeriod() {
@@ -205,8 +204,7 @@ extension GossipMachine {
             probeSucceeded()
             // The pings of a probe share a sequence number, so the round trip is known only if just one has been sent.
             if current.step == 1, current.target == peer {
-                let elapsed = now - current.startedAt
-                noteRoundTrip(elapsed.nanosecondsSaturating)
+                noteRoundTrip(now.monotonic - current.startedAt.monotonic)
             }
         }
         if let relay = relays[sequence], relay.target == peer {
@@ -229,17 +227,17 @@ extension GossipMachine {
 
     /// Updates `roundTrip`, which estimates the lower quartile of the round-trip times. A faster sample lowers the estimate by 3/64, and a
     /// slower sample raises it by 1/64. These steps balance out when a quarter of the samples are faster than the estimate.
-    private mutating func noteRoundTrip(_ sample: Int64) {
-        if roundTrip == 0 {
-            roundTrip = max(1, sample)
+    private mutating func noteRoundTrip(_ sample: TimeSpan) {
+        guard let estimate = roundTrip else {
+            roundTrip = max(.nanoseconds(1), sample)
             return
         }
         // The step is at least 4 ns, so that its quarter does not round down to zero.
-        let step = max(4, roundTrip / 16)
-        if sample > roundTrip {
-            roundTrip += step / 4
+        let step = max(.nanoseconds(4), estimate / 16)
+        if sample > estimate {
+            roundTrip = estimate + step / 4
         } else {
-            roundTrip = max(1, roundTrip - step * 3 / 4)
+            roundTrip = max(.nanoseconds(1), estimate - step * 3 / 4)
         }
     }
 

@@ -238,12 +238,12 @@ extension GossipMachine {
     // MARK: Departures
 
     mutating func declareDead(_ member: Member, cause: DeathCause) {
-        put(Member(member.record, status: .dead, cause: cause, since: now.hlc), over: member)
+        put(Member(member.record, status: .dead, cause: cause, since: now.reading), over: member)
         enqueueUpdate(member.record.id, withRecord: false, urgently: true)
     }
 
     mutating func declareLeft(_ member: Member) {
-        put(Member(member.record, status: .left, since: now.hlc), over: member)
+        put(Member(member.record, status: .left, since: now.reading), over: member)
         enqueueUpdate(member.record.id, withRecord: false, urgently: true)
     }
 }

@@ -76,7 +76,7 @@ extension GossipMachine {
     }
 
     /// Returns the digest that the table would have after purging the members that departed before `cutoff`.
-    private func localDigest(cutoff: UInt64) -> TableDigest {
+    private func localDigest(cutoff: ClockReading) -> TableDigest {
         var result = tableDigest
         guard cutoff > departedCutoff else { return result }
         result.cutoff = cutoff
@@ -90,7 +90,7 @@ extension GossipMachine {
     // MARK: Comparing ranges
 
     /// Returns a checksum for each ID range. O(members).
-    private func rangeSums(cutoff: UInt64) -> [UInt64] {
+    private func rangeSums(cutoff: ClockReading) -> [UInt64] {
         var sums = [UInt64](repeating: 0, count: IDRanges.count)
         for member in members.values where member.isListed(cutoff: cutoff) {
             let range = IDRanges.index(of: member.record.id)
@@ -99,7 +99,8 @@ extension GossipMachine {
         return sums
     }
 
-    mutating func compare(rangeSums remoteSums: [UInt64], cutoff remoteCutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
+    mutating func compare(rangeSums remoteSums: [UInt64], cutoff remoteCutoff: ClockReading, with peer: PeerID, on connection: ConnectionID)
+    {
         guard remoteSums.count == IDRanges.count else { return }
         let cutoff = max(remoteCutoff, departedCutoff)
         let localSums = rangeSums(cutoff: cutoff)
@@ -109,7 +110,7 @@ extension GossipMachine {
 
     /// Sends summaries of these ID ranges, which must be in ascending order. Adjacent ranges share a message, up to `summaryEntriesMax`
     /// entries.
-    mutating func sendSummaries(of ranges: [Int], cutoff: UInt64, to peer: PeerID, on connection: ConnectionID) {
+    mutating func sendSummaries(of ranges: [Int], cutoff: ClockReading, to peer: PeerID, on connection: ConnectionID) {
         var summaries: [TableSummary] = []
         for range in ranges {
             let next = summary(ofRange: range, cutoff: cutoff)
@@ -125,7 +126,7 @@ extension GossipMachine {
         }
     }
 
-    private func summary(ofRange range: Int, cutoff: UInt64) -> TableSummary {
+    private func summary(ofRange range: Int, cutoff: ClockReading) -> TableSummary {
         let firstID = IDRanges.firstID(in: range)
         let lastID = IDRanges.lastID(in: range)
         var entries: [TableSummary.Entry] = []
@@ -178,7 +179,7 @@ extension GossipMachine {
     }
 
     /// Returns up to `summaryEntriesMax` local entries that are missing or outdated in the summary.
-    private func localEntries(newerThan remote: TableSummary, cutoff: UInt64) -> [TableSummary.Entry] {
+    private func localEntries(newerThan remote: TableSummary, cutoff: ClockReading) -> [TableSummary.Entry] {
         var newer: [TableSummary.Entry] = []
         // Both lists are sorted by ID, so one pass is enough.
         var remoteEntries = remote.entries[...]

@@ -4,7 +4,7 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// The table may keep this many departed members for each present one, even if that exceeds `departedMax`.
     private static let departedPerPresentMember = 4
-    private static let millisecondsPerHour: UInt64 = 3_600_000
+    private static let hour = TimeSpan.seconds(3_600)
 
     /// Whether the table lists the peer as placed or `leaving`.
     func isPresent(_ peer: PeerID) -> Bool {
@@ -174,7 +174,7 @@ extension GossipMachine {
         if configuration.isObserver {
             return
         }
-        let since = status == .left ? now.hlc : 0
+        let since = status == .left ? now.reading : .zero
         store(Member(me, status: status, since: since), over: members[me.id])
         enqueueUpdate(me.id, withRecord: withRecord, urgently: true)
     }
@@ -226,8 +226,7 @@ extension GossipMachine {
 
     /// Purges a departed member because it is old or space is short. Advances `departedCutoff`, so that gossip cannot add the member back.
     mutating func purge(_ member: Member) {
-        let justAfterDeparture = member.since == .max ? UInt64.max : member.since + 1
-        departedCutoff = max(departedCutoff, justAfterDeparture)
+        departedCutoff = max(departedCutoff, member.since.successor)
         drop(member)
     }
 
@@ -246,9 +245,8 @@ extension GossipMachine {
 
     /// Purges old departed members. The cutoff advances in whole hours, so that peers purge the same members despite slight clock skew.
     mutating func advanceCutoff() {
-        let currentHour = now.clusterMilliseconds / Self.millisecondsPerHour
-        let cutoffHour = currentHour - min(currentHour, configuration.departedHours)
-        let cutoff = HybridLogicalClock.reading(atMilliseconds: cutoffHour * Self.millisecondsPerHour)
+        let retention = Self.hour * Int(clamping: configuration.departedHours)
+        let cutoff = ClockReading(at: now.reading.time.roundedDown(toMultipleOf: Self.hour) - retention)
         guard cutoff > departedCutoff else { return }
         departedCutoff = cutoff
         for member in departed() where member.since < cutoff {

@@ -12,10 +12,10 @@ extension GossipMachine {
     private static let pauseRecoveryTime = Duration.seconds(1)
 
     func earliestDeadline() -> Instant? {
-        var earliest = timers.earliest ?? .max
+        var earliest = timers.earliest ?? .distantFuture
         func include(_ deadline: Instant?) {
             if let deadline {
-                earliest = min(earliest, deadline.nanoseconds)
+                earliest = min(earliest, deadline.monotonic)
             }
         }
         include(probeAt)
@@ -27,7 +27,7 @@ extension GossipMachine {
         include(retryAt)
         include(syncAt)
         include(seedsAt)
-        return earliest == .max ? nil : Instant(nanoseconds: earliest)
+        return earliest == .distantFuture ? nil : Instant(monotonic: earliest)
     }
 
     /// Whether a task is scheduled and its deadline has been reached.
@@ -59,7 +59,7 @@ extension GossipMachine {
             dialSeeds()
         }
         for _ in 0..<Self.timersPerPass {
-            guard let action = timers.popDue(at: now.nanoseconds) else { break }
+            guard let action = timers.popDue(at: now.monotonic) else { break }
             run(action)
         }
         if isDue(probeStepAt) {
@@ -101,7 +101,7 @@ extension GossipMachine {
     }
 
     mutating func schedule(_ action: TimerAction, at deadline: Instant) {
-        timers.add(action, at: deadline.nanoseconds)
+        timers.add(action, at: deadline.monotonic)
     }
 
     mutating func nextGeneration() -> UInt64 {
@@ -124,7 +124,7 @@ extension GossipMachine {
     mutating func handleLocalPause(for lateness: Duration) {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
-        timers.delayAll(by: lateness.nanosecondsSaturating)
+        timers.delayAll(by: TimeSpan(lateness))
         delayProbe(by: lateness)
         delayLinks(by: lateness)
         delayCrashVotes(by: lateness)

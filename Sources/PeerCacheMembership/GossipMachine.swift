@@ -41,7 +41,7 @@ package struct GossipMachine: Sendable {
     /// The digest in the latest `placementChanged` event.
     var announcedDigest: UInt64 = 0
     /// Members that departed before this hybrid logical clock (HLC) reading are purged from the table and are not added again.
-    var departedCutoff: UInt64 = 0
+    var departedCutoff = ClockReading.zero
 
     // MARK: Connections
 
@@ -72,8 +72,8 @@ package struct GossipMachine: Sendable {
     var sequence: UInt64 = 0
     /// The local health score, from 0 (healthy) to 7.
     package internal(set) var healthScore = 0
-    /// The lower quartile of the round-trip times, in nanoseconds. Unlike a mean, it is not skewed by packet loss.
-    var roundTrip: Int64 = 0
+    /// The lower quartile of the round-trip times, or `nil` before the first sample. Unlike a mean, it is not skewed by packet loss.
+    var roundTrip: TimeSpan?
 
     // MARK: Dissemination
 
@@ -233,7 +233,7 @@ package struct GossipMachine: Sendable {
     }
 
     private mutating func beginInput(at time: Instant) {
-        now = Instant(nanoseconds: max(time.nanoseconds, now.nanoseconds), hlc: max(time.hlc, now.hlc))
+        now = Instant(monotonic: max(time.monotonic, now.monotonic), reading: max(time.reading, now.reading))
         let isFirstInput = probeAt == nil
         if isFirstInput {
             probeAt = now + random.duration(upTo: configuration.period)

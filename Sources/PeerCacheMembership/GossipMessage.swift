@@ -38,7 +38,7 @@ package enum GossipMessage: Hashable, Sendable {
     /// Starts a full sync. If the tables differ, the receiver responds with `summary` or `ranges`.
     case digest(TableDigest)
     /// Checksums for 64 equal ID ranges. The receiver responds with a `summary` of the ranges that differ.
-    case ranges(cutoff: UInt64, sums: [UInt64])
+    case ranges(cutoff: ClockReading, sums: [UInt64])
     case summary(TableSummary)
     /// Requests these members' entries. The receiver responds with `sync`.
     case fetch([PeerID])

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+package import PeerCacheCore
 
 /// An entry in the member table, which combines a peer's record with its status.
 package struct Member: Hashable, Sendable {
@@ -8,9 +8,9 @@ package struct Member: Hashable, Sendable {
     package var cause: DeathCause?
     /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. The member is purged at the first full
     /// hour that is 24 hours or more after this reading. The reading is gossiped, so that all peers purge the member at the same moment.
-    package var since: UInt64
+    package var since: ClockReading
 
-    package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {
+    package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: ClockReading = .zero) {
         self.record = record
         self.status = status
         self.cause = cause
@@ -88,11 +88,11 @@ extension Member {
         }
     }
 
-    /// The HLC reading at which the member left, or 0 if it has not left.
-    private var leftAt: UInt64 { status == .left ? since : 0 }
+    /// The HLC reading at which the member left, or zero if it has not left.
+    private var leftAt: ClockReading { status == .left ? since : .zero }
 
     /// Whether a table that has purged the members that departed before `cutoff` still lists this member.
-    func isListed(cutoff: UInt64) -> Bool {
+    func isListed(cutoff: ClockReading) -> Bool {
         status.isPresent || since >= cutoff
     }
 

@@ -28,9 +28,9 @@ package struct MemberRecord: Hashable, Sendable {
     package var versionHigh = currentVersion
     /// The hybrid logical clock (HLC) reading at which the peer last changed this record's contents. Refuting a suspicion does not change
     /// the reading, so two records with the same `hlc` can differ only in their incarnation.
-    package var hlc: UInt64 = 0
-    /// The HLC reading at which the peer started with this ID, or 0 if unknown.
-    package var started: UInt64 = 0
+    package var hlc = ClockReading.zero
+    /// The HLC reading at which the peer started with this ID, or zero if unknown.
+    package var started = ClockReading.zero
 
     package init(id: PeerID, address: PeerAddress) {
         self.id = id

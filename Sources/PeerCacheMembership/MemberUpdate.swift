@@ -13,9 +13,9 @@ package struct MemberUpdate: Hashable, Sendable {
     /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
     /// See ``Member/since``.
-    package var since: UInt64
+    package var since: ClockReading
     /// The record's ``MemberRecord/hlc``. If the receiver's copy of the record has the same value, that copy is up to date.
-    package var recordTimestamp: UInt64
+    package var recordTimestamp: ClockReading
     /// For a suspicion, the origin tag of the peer that found the member unresponsive. Each additional accuser counts as a confirmation.
     package var accuser: UInt32
     /// The full record, included if the receiver may lack it.

@@ -1,12 +1,14 @@
+package import PeerCacheCore
+
 /// A 128-bit hash of the member table. A peer sends it to start a full sync, in which two peers find and repair the differences between
 /// their tables. The hash covers each member's ID and incarnation, and whether the member is placed, leaving or departed.
 package struct TableDigest: Hashable, Sendable {
     package var low: UInt64
     package var high: UInt64
     /// Members that departed before this HLC reading are excluded.
-    package var cutoff: UInt64
+    package var cutoff: ClockReading
 
-    package init(low: UInt64, high: UInt64, cutoff: UInt64) {
+    package init(low: UInt64, high: UInt64, cutoff: ClockReading) {
         self.low = low
         self.high = high
         self.cutoff = cutoff

@@ -41,9 +41,9 @@ package struct TableSummary: Hashable, Sendable {
     /// lists only the entries that were missing or outdated in this one.
     package var isComplete: Bool
     /// Members that departed before this HLC reading are excluded.
-    package var cutoff: UInt64
+    package var cutoff: ClockReading
 
-    package init(from: PeerID, through: PeerID, entries: [Entry], isComplete: Bool, cutoff: UInt64) {
+    package init(from: PeerID, through: PeerID, entries: [Entry], isComplete: Bool, cutoff: ClockReading) {
         self.from = from
         self.through = through
         self.entries = entries

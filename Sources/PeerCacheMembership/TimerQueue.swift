@@ -1,11 +1,12 @@
 internal import HeapModule
+internal import PeerCacheCore
 
 /// The gossip machine's timers, ordered by deadline and then by the order in which they were added.
 ///
 /// Timers cannot be cancelled. Instead, an action carries a generation number, and the machine ignores the action if that number is outdated.
 struct TimerQueue<Action: Sendable>: Sendable {
     private struct Timer: Comparable, Sendable {
-        var deadline: Int64
+        var deadline: MonotonicTime
         var order: UInt64
         var action: Action
 
@@ -21,23 +22,22 @@ struct TimerQueue<Action: Sendable>: Sendable {
     private var heap = Heap<Timer>()
     private var lastOrder: UInt64 = 0
 
-    var earliest: Int64? { heap.min?.deadline }
+    var earliest: MonotonicTime? { heap.min?.deadline }
 
-    mutating func add(_ action: Action, at deadline: Int64) {
+    mutating func add(_ action: Action, at deadline: MonotonicTime) {
         lastOrder &+= 1
         heap.insert(Timer(deadline: deadline, order: lastOrder, action: action))
     }
 
-    mutating func popDue(at now: Int64) -> Action? {
+    mutating func popDue(at now: MonotonicTime) -> Action? {
         guard let earliest, earliest <= now else { return nil }
         return heap.popMin()?.action
     }
 
-    /// Postpones every timer. A deadline that would overflow becomes `Int64.max`.
-    mutating func delayAll(by nanoseconds: Int64) {
+    /// Postpones every timer.
+    mutating func delayAll(by delay: TimeSpan) {
         let delayed = heap.unordered.map { timer in
-            let (deadline, overflow) = timer.deadline.addingReportingOverflow(nanoseconds)
-            return Timer(deadline: overflow ? .max : deadline, order: timer.order, action: timer.action)
+            Timer(deadline: timer.deadline + delay, order: timer.order, action: timer.action)
         }
         heap = Heap(delayed)
     }

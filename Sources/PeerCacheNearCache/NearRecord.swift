@@ -8,7 +8,7 @@ struct NearRecord {
     /// Keys up to this length are stored inline. A longer key is copied to the heap, and the record holds its address.
     static let inlineKeyBytesMax = 20
     static let keyBytesMax = Int(UInt16.max)
-    /// The latest possible expiry, which is about 9,000 years in milliseconds.
+    /// The latest expiry that a record can hold, in milliseconds. It is about 9,000 years, and stands for no expiry.
     static let expiresMax: UInt64 = 0xFFFF_FFFF_FFFF
 
     /// The position of each word in a record.
@@ -39,12 +39,13 @@ struct NearRecord {
             self.bits = bits
         }
 
-        init(epoch: UInt16, expires: UInt64) {
-            bits = (UInt64(epoch) &<< Self.epochShift) | min(expires, NearRecord.expiresMax)
+        /// The expiry is rounded down to whole milliseconds.
+        init(epoch: UInt16, expires: MonotonicTime) {
+            let milliseconds = expires == .distantFuture ? NearRecord.expiresMax : UInt64(clamping: expires.milliseconds)
+            bits = (UInt64(epoch) &<< Self.epochShift) | milliseconds
         }
 
-        /// The expiry in milliseconds on the monotonic clock.
-        var expires: UInt64 { bits & NearRecord.expiresMax }
+        var expires: MonotonicTime { MonotonicTime(milliseconds: Int64(truncatingIfNeeded: bits & NearRecord.expiresMax)) }
         /// The epoch of the key's slot and cache when the value was requested (see ``NearStore``).
         var epoch: UInt16 { UInt16(truncatingIfNeeded: bits &>> Self.epochShift) }
     }
@@ -53,10 +54,9 @@ struct NearRecord {
 
     var words = SIMD8<UInt64>(repeating: 0)
     /// The time up to which the expiry can be extended. Hits do not need it, so it is stored outside the cache line.
-    let deadline: UInt64
+    let deadline: MonotonicTime
 
-    /// Retains the object and copies the key, which must not exceed ``keyBytesMax`` bytes. `cost` is capped at `UInt32.max`, and the times
-    /// at ``expiresMax``.
+    /// Retains the object and copies the key, which must not exceed ``keyBytesMax`` bytes. `cost` is capped at `UInt32.max`.
     init(
         _ object: AnyObject,
         hash: UInt64,
@@ -65,15 +65,15 @@ struct NearRecord {
         cost: Int,
         stamp: Stamp,
         epoch: UInt16,
-        expires: UInt64,
-        deadline: UInt64
+        expires: MonotonicTime,
+        deadline: MonotonicTime
     ) {
-        self.deadline = min(deadline, Self.expiresMax)
+        self.deadline = deadline
         words[Word.hash] = hash
         let retainedObject = Unmanaged.passRetained(object).toOpaque()
         words[Word.object] = UInt64(UInt(bitPattern: retainedObject))
         words[Word.lifetime] = Lifetime(epoch: epoch, expires: expires).bits
-        words[Word.clock] = stamp.clock
+        words[Word.clock] = stamp.clock.rawValue
         let cappedCost = UInt64(UInt32(clamping: cost))
         words[Word.originAndCost] = UInt64(stamp.origin) | (cappedCost << Self.costShift)
 
@@ -89,7 +89,7 @@ struct NearRecord {
     }
 
     /// Copies a record from a table. The caller must hold the shard's lock.
-    init(_ record: NearTable.Words, deadline: UInt64) {
+    init(_ record: NearTable.Words, deadline: MonotonicTime) {
         self.deadline = deadline
         for index in 0..<Self.wordCount {
             words[index] = record[index].load(ordering: .relaxed)
@@ -108,9 +108,9 @@ struct NearRecord {
         PackedKey.Words(header: words[Word.keyHeader], first: words[Word.keyFirst], second: words[Word.keySecond])
     }
 
-    var expires: UInt64 { lifetime.expires }
+    var expires: MonotonicTime { lifetime.expires }
     var epoch: UInt16 { lifetime.epoch }
-    var clock: UInt64 { words[Word.clock] }
+    var clock: ClockReading { ClockReading(rawValue: words[Word.clock]) }
     var stamp: Stamp { Stamp(clock: clock, origin: UInt32(truncatingIfNeeded: words[Word.originAndCost])) }
     /// The entry's cost in bytes: `encodedBytes + key.count` + ``NearStore/overheadBytes``.
     var cost: Int { Int(words[Word.originAndCost] >> Self.costShift) }

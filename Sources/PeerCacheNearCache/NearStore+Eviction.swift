@@ -1,3 +1,4 @@
+internal import PeerCacheCore
 internal import Synchronization
 
 /// Keeps the near cache within its limits. An insertion reserves capacity before it adds a record, and evicts if there is none.
@@ -50,12 +51,12 @@ extension NearStore {
     func evict(
         from shard: NearShard,
         forFrequency frequency: UInt8,
-        nowMilliseconds: UInt64,
+        now: MonotonicTime,
         unlinked: inout NearRetired
     ) -> NearShard.Eviction {
         let eviction = shard.evict(
             forFrequency: frequency,
-            isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) },
+            isCurrent: { isCurrent($0, now: now) },
             unlinked: &unlinked
         )
         if eviction == .evicted, let evicted = unlinked.records.last {
@@ -66,12 +67,12 @@ extension NearStore {
 
     /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty, or if the candidates for
     /// eviction are used more often than the new entry. The caller must not hold any shard's lock.
-    func evictFromAnyShard(forFrequency frequency: UInt8, nowMilliseconds: UInt64, unlinked: inout NearRetired) -> Bool {
+    func evictFromAnyShard(forFrequency frequency: UInt8, now: MonotonicTime, unlinked: inout NearRetired) -> Bool {
         for _ in 0..<shardCount {
             let cursor = nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue
             let shard = shard(at: cursor & (shardCount - 1))
             shard.lock.lock()
-            let eviction = evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, unlinked: &unlinked)
+            let eviction = evict(from: shard, forFrequency: frequency, now: now, unlinked: &unlinked)
             shard.lock.unlock()
             if eviction != .empty {
                 return eviction == .evicted

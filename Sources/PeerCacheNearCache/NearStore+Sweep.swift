@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import Synchronization
 
 extension NearStore {
@@ -7,10 +7,9 @@ extension NearStore {
     /// Examines the next `entriesMax` entries, and drops those that are invalid or past their deadline. Returns how many it dropped.
     ///
     /// Each call resumes where the previous one stopped. The sweep misses an entry only if a removal moves the entry behind the cursor.
-    /// - Parameter nowMilliseconds: The time on the monotonic clock.
     /// - Complexity: O(`entriesMax`). The lock is released after at most 256 entries.
     @discardableResult
-    package func sweep(nowMilliseconds: UInt64, entriesMax: Int) -> Int {
+    package func sweep(now: MonotonicTime, entriesMax: Int) -> Int {
         var budget = entriesMax
         var dropped = 0
         var shardsLeft = shardCount
@@ -22,7 +21,7 @@ extension NearStore {
             var sliceLeft = sliceBudget
 
             shard.lock.lock()
-            let isAtEnd = shard.sweep(&sliceLeft, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, unlinked: &unlinked)
+            let isAtEnd = shard.sweep(&sliceLeft, isCurrent: { isCurrent($0, now: now) }, unlinked: &unlinked)
             for record in unlinked.records {
                 releaseCapacity(record)
             }
@@ -68,7 +67,7 @@ extension NearStore {
             shard.lock.unlock()
         }
         for cache in 0..<Self.cachesMax {
-            clearWatermarks[cache].store(0, ordering: .relaxed)
+            clearWatermarks[cache].store(.zero, ordering: .relaxed)
         }
         removeAll()
     }

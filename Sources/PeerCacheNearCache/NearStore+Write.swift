@@ -20,9 +20,9 @@ extension NearStore {
         var key: UnsafeRawBufferPointer
         var charge: Int
         var stamp: Stamp
-        var expires: UInt64
-        var deadline: UInt64
-        var nowMilliseconds: UInt64
+        var expires: MonotonicTime
+        var deadline: MonotonicTime
+        var now: MonotonicTime
         var token: Token?
         var isWrite: Bool
     }
@@ -41,9 +41,8 @@ extension NearStore {
     /// - Parameters:
     ///   - key: The key. Nothing is stored if the key exceeds 65,535 bytes.
     ///   - encodedBytes: The size of the encoded value. The entry's cost is `encodedBytes + key.count` + ``overheadBytes``.
-    ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
+    ///   - expires: The expiry, or `.distantFuture` for none. It is rounded down to whole milliseconds.
     ///   - deadline: The time up to which the expiry can be extended, or `nil` if it cannot be extended.
-    ///   - nowMilliseconds: The time on the monotonic clock.
     ///   - token: A ``Token`` that was taken before the value was requested. If no key in the same hash range has been invalidated since
     ///     then, the value may be older than the range's watermark. Without this exception, old invalidations of other keys would keep a
     ///     rarely written key out of the store forever. If the key's slot has been marked as possibly stale since then, the value is always
@@ -58,9 +57,9 @@ extension NearStore {
         key: UnsafeRawBufferPointer,
         encodedBytes: Int,
         stamp: Stamp,
-        expires: UInt64,
-        deadline: UInt64? = nil,
-        nowMilliseconds: UInt64,
+        expires: MonotonicTime,
+        deadline: MonotonicTime? = nil,
+        now: MonotonicTime,
         token: Token? = nil,
         isWrite: Bool = false
     ) -> Insertion {
@@ -74,7 +73,7 @@ extension NearStore {
             stamp: stamp,
             expires: expires,
             deadline: deadline ?? expires,
-            nowMilliseconds: nowMilliseconds,
+            now: now,
             token: token,
             isWrite: isWrite
         )
@@ -86,7 +85,7 @@ extension NearStore {
             case .done(let insertion):
                 return insertion
             case .needsRoom(let frequency):
-                let didEvict = evictFromAnyShard(forFrequency: frequency, nowMilliseconds: nowMilliseconds, unlinked: &unlinked)
+                let didEvict = evictFromAnyShard(forFrequency: frequency, now: now, unlinked: &unlinked)
                 guard didEvict else { return .notStored }
             }
         }
@@ -120,7 +119,7 @@ extension NearStore {
                 return .done(.stored)
             }
             guard hasAtLeastAverageCount(shard) else { break }
-            switch evict(from: shard, forFrequency: frequency, nowMilliseconds: request.nowMilliseconds, unlinked: &unlinked) {
+            switch evict(from: shard, forFrequency: frequency, now: request.now, unlinked: &unlinked) {
             case .evicted:
                 continue
             case .notAdmitted:
@@ -147,7 +146,7 @@ extension NearStore {
     }
 
     private func isStorable(_ request: Request) -> Bool {
-        guard request.deadline > request.nowMilliseconds else { return false }
+        guard request.deadline > request.now else { return false }
         return request.key.count <= NearRecord.keyBytesMax && isWithinEntryLimit(request.charge)
     }
 
@@ -176,19 +175,19 @@ extension NearStore {
         fileprivate let invalidationCount: UInt32
         fileprivate let epoch: UInt16
         /// The time at which the token was taken. The value is known to have been current at that time or later.
-        package let milliseconds: UInt64
+        package let takenAt: MonotonicTime
     }
 
     /// Returns a token for detecting invalidations that arrive while a value is being fetched. Get the token before requesting the value,
     /// and pass it to `insert`.
-    package func token(hash: UInt64, cache: UInt16, nowMilliseconds: UInt64 = 0) -> Token {
+    package func token(hash: UInt64, cache: UInt16, now: MonotonicTime = .zero) -> Token {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
         return Token(
             invalidationCount: shard.watermark(range: watermarkIndex(of: hash)).invalidationCount,
             epoch: UInt16(epoch(of: hash, in: cache)),
-            milliseconds: nowMilliseconds
+            takenAt: now
         )
     }
 

@@ -51,7 +51,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     let shardBits: Int
     private let base: UnsafeMutableRawPointer
     /// The clock reading of each cache's latest clear. An entry whose stamp is at or below that reading counts as a miss.
-    let clearWatermarks: UnsafeMutablePointer<Atomic<UInt64>>
+    let clearWatermarks: UnsafeMutablePointer<Atomic<ClockReading>>
     /// The epochs of all slots and caches. Incrementing an epoch invalidates all entries of that slot or cache. An entry stores its slot's
     /// epoch plus its cache's epoch, and is a miss if that sum has changed. The sum repeats after 65,536 increments, but a sweep removes
     /// the stale entry before it could become valid again.
@@ -82,7 +82,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         base = .allocate(byteCount: NearShard.stride << bits, alignment: NearShard.alignment)
         clearWatermarks = .allocate(capacity: Self.cachesMax)
         for index in 0..<Self.cachesMax {
-            (clearWatermarks + index).initialize(to: Atomic(0))
+            (clearWatermarks + index).initialize(to: Atomic(.zero))
         }
         epochs = .allocate(capacity: Slot.count)
         for index in 0..<Slot.count {
@@ -118,9 +118,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// An entry that a lookup found. It is valid until ``leave(_:readerSlot:)``, which the caller must call promptly.
     package struct Hit {
         package let object: UnsafeRawPointer
-        /// The expiry in milliseconds on the monotonic clock.
-        package let expires: UInt64
-        package let clock: UInt64
+        package let expires: MonotonicTime
+        package let clock: ClockReading
         /// The ``NearReaders`` slot that marks this read as active, or `nil` if the lookup took the lock and retained the object.
         package let readerSlot: NearReaders.ReaderSlot?
     }
@@ -189,21 +188,21 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     }
 
     /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
-    package func object(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> AnyObject? {
+    package func object(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, now: MonotonicTime) -> AnyObject? {
         guard let hit = enter(hash: hash, cache: cache, key: key) else { return nil }
         let object = Unmanaged<AnyObject>.fromOpaque(hit.object).retain()
         leave(hit.object, readerSlot: hit.readerSlot)
         let value = object.takeRetainedValue()
-        return hit.expires > nowMilliseconds ? value : nil
+        return hit.expires > now ? value : nil
     }
 
     /// Returns whether a key has an entry that can be used, either as it is or after it has been extended.
-    package func contains(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> Bool {
+    package func contains(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, now: MonotonicTime) -> Bool {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
         guard let position = shard.position(hash: hash, cache: cache, key: key) else { return false }
-        return isCurrent(shard.record(position), nowMilliseconds: nowMilliseconds)
+        return isCurrent(shard.record(position), now: now)
     }
 
     /// Tries to extend an expired entry, though never beyond its deadline. Returns whether the key now has an unexpired entry.
@@ -212,28 +211,28 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         hash: UInt64,
         cache: UInt16,
         key: UnsafeRawBufferPointer,
-        nowMilliseconds: UInt64,
-        newExpiry: (_ clock: UInt64) -> UInt64
+        now: MonotonicTime,
+        newExpiry: (_ clock: ClockReading) -> MonotonicTime
     ) -> Bool {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
         guard let position = shard.position(hash: hash, cache: cache, key: key) else { return false }
         let record = shard.record(position)
-        guard isCurrent(record, nowMilliseconds: nowMilliseconds) else { return false }
-        if record.expires > nowMilliseconds {
+        guard isCurrent(record, now: now) else { return false }
+        if record.expires > now {
             return true
         }
         let expires = min(newExpiry(record.clock), record.deadline)
-        guard expires > nowMilliseconds else { return false }
+        guard expires > now else { return false }
         shard.table.setExpiry(expires, at: position)
         return true
     }
 
     /// Returns whether a record is worth keeping, which means that it has neither reached its deadline nor been invalidated.
     @inline(__always)
-    func isCurrent(_ record: NearRecord, nowMilliseconds: UInt64) -> Bool {
-        record.deadline > nowMilliseconds && !isInvalidated(record)
+    func isCurrent(_ record: NearRecord, now: MonotonicTime) -> Bool {
+        record.deadline > now && !isInvalidated(record)
     }
 
     /// Returns whether a record has been cleared or marked as possibly stale.
@@ -271,7 +270,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     /// Returns the clock reading of a cache's latest clear. A stamp with the same reading counts as cleared, which at worst causes a miss.
     @inline(__always)
-    func clearWatermark(_ cache: UInt16) -> UInt64 {
+    func clearWatermark(_ cache: UInt16) -> ClockReading {
         guard Int(cache) < Self.cachesMax else { return .max }
         return clearWatermarks[Int(cache)].load(ordering: .relaxed)
     }
@@ -280,7 +279,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// their memory until they are swept or evicted. The watermark never decreases.
     package func raiseClearWatermark(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
-        // `Atomic.max` is not used because it compares as signed, so it would ignore a clock whose top bit is set.
         let watermark = clearWatermarks + Int(cache)
         var seen = watermark.pointee.load(ordering: .relaxed)
         while seen < stamp.clock {

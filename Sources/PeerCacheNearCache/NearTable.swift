@@ -87,7 +87,7 @@ struct NearTable {
     var slots: Words { (base + slotsOffset).assumingMemoryBound(to: Atomic<UInt64>.self) }
 
     /// The ``NearRecord/deadline`` of each record. Only the holder of the shard's lock accesses these.
-    private var deadlines: UnsafeMutablePointer<UInt64> { (base + deadlinesOffset).assumingMemoryBound(to: UInt64.self) }
+    private var deadlines: UnsafeMutablePointer<MonotonicTime> { (base + deadlinesOffset).assumingMemoryBound(to: MonotonicTime.self) }
 
     /// The reference bits for CLOCK eviction. A hit sets a bit, and the eviction scan clears it. Readers write these bits, so they are kept
     /// outside the records. If a reader sets a bit while a writer moves the record, the hit may be lost or credited to another record.
@@ -102,10 +102,10 @@ struct NearTable {
     }
 
     /// Changes a record's expiry. The caller must hold the shard's lock. Readers need not retry, because only one word changes.
-    func setExpiry(_ expires: UInt64, at position: Int) {
+    func setExpiry(_ expires: MonotonicTime, at position: Int) {
         let word = record(position) + NearRecord.Word.lifetime
-        let epochBits = word.pointee.load(ordering: .relaxed) & ~NearRecord.expiresMax
-        word.pointee.store(epochBits | expires, ordering: .relaxed)
+        let epoch = NearRecord.Lifetime(bits: word.pointee.load(ordering: .relaxed)).epoch
+        word.pointee.store(NearRecord.Lifetime(epoch: epoch, expires: expires).bits, ordering: .relaxed)
     }
 
     func put(_ record: NearRecord, at position: Int, referenceBit: UInt8 = 0) {
@@ -124,7 +124,7 @@ struct NearTable {
         var position: Int
         var object: UInt64
         var lifetime: NearRecord.Lifetime
-        var clock: UInt64
+        var clock: ClockReading
         var referenceBit: UnsafeMutablePointer<Atomic<UInt8>>
     }
 
@@ -159,7 +159,7 @@ struct NearTable {
             guard words[Word.hash].load(ordering: .relaxed) == hash else { continue }
             let object = words[Word.object].load(ordering: .relaxed)
             let lifetime = NearRecord.Lifetime(bits: words[Word.lifetime].load(ordering: .relaxed))
-            let clock = words[Word.clock].load(ordering: .relaxed)
+            let clock = ClockReading(rawValue: words[Word.clock].load(ordering: .relaxed))
             let storedKey = PackedKey.Words(
                 header: words[Word.keyHeader].load(ordering: .relaxed),
                 first: words[Word.keyFirst].load(ordering: .relaxed),

@@ -7,7 +7,7 @@ internal import Synchronization
 package final class NearTags: Sendable {
     private let tags: ValueTags
     private let cache: CacheIndex
-    private let clock: UInt64
+    private let clock: ClockReading
     private let log: TagRemovalLog
     /// The latest version of the removal log at which this entry was found to be valid.
     private let checkedVersion: Atomic<UInt64>

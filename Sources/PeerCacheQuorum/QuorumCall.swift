@@ -36,13 +36,13 @@ final class QuorumCall: Sendable {
     private let placement: UInt64
     /// The key's voters. If this peer is one of them, it comes first.
     private let voters: [PeerID]
-    private let deadline: Int64
+    private let deadline: MonotonicTime
     private let state: Lock<State>
-    /// How long to wait for a voter before querying the remaining voters too, in nanoseconds. Fetching a large value may take longer.
-    private static let hedgeDelay: Int64 = 500_000_000
+    /// How long to wait for a voter before querying the remaining voters too. Fetching a large value may take longer.
+    private static let hedgeDelay = TimeSpan.milliseconds(500)
 
-    /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
-    init(_ localVoter: LocalVoter, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
+    /// - Parameter deadline: The deadline of the attempt.
+    init(_ localVoter: LocalVoter, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: MonotonicTime) {
         self.localVoter = localVoter
         self.key = key
         self.placement = placement
@@ -200,21 +200,21 @@ final class QuorumCall: Sendable {
     // MARK: Requests
 
     /// Requests a voter's state for the key. After a timeout, the request is repeated, because this voter may be needed for the quorum.
-    /// - Parameter timeout: The timeout in nanoseconds. It doubles with each retry, because a busy voter's response times keep growing.
-    private func query(_ voter: Int, timeout: Int64 = hedgeDelay) {
+    /// - Parameter timeout: The timeout doubles with each retry, because a busy voter's response times keep growing.
+    private func query(_ voter: Int, timeout: TimeSpan = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
             handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: value != .none))
             return
         }
-        let until = min(deadline, ClusterClock.monotonicNanoseconds &+ timeout)
+        let until = min(deadline, ClusterClock.monotonicNow + timeout)
         call(voter, read(value), deadline: until) { [self] response in
             guard case .unanswered(.timedOut) = response, until < deadline, isCurrent else {
                 handleReadResponse(voter, VoterState(response, cache))
                 return
             }
             queryRemainingVoters()
-            query(voter, timeout: 2 * timeout)
+            query(voter, timeout: timeout * 2)
         }
     }
 
@@ -279,8 +279,8 @@ final class QuorumCall: Sendable {
             // A read repair gets a new timeout, because fetching the value may have used up the read's timeout.
             var timeout = cluster.defaultTimeout
             if !isRead {
-                let remaining = max(0, deadline - ClusterClock.monotonicNanoseconds)
-                timeout = RequestTimeout(.nanoseconds(remaining))
+                let remaining = max(.zero, deadline - ClusterClock.monotonicNow)
+                timeout = RequestTimeout(remaining.duration)
             }
             let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
             let response = await cluster.call(other, message, timeout: timeout, isAbandoned: isDecided)
@@ -296,7 +296,7 @@ final class QuorumCall: Sendable {
     }
 
     /// Sends a small request without starting a task.
-    private func call(_ voter: Int, _ message: Message, deadline: Int64, completion: @escaping @Sendable (Response) -> Void) {
+    private func call(_ voter: Int, _ message: Message, deadline: MonotonicTime, completion: @escaping @Sendable (Response) -> Void) {
         let other = voters[voter]
         cluster.counters.add(.peerRequests)
         guard let connection = cluster.directory.connection(to: other) else {

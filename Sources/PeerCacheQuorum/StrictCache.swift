@@ -84,7 +84,7 @@ final class StrictCache: Consistency {
         case .value(let found, _, _):
             return .found(found)
         case .absent(_, _, let ttl):
-            return inputs.absentOutcome(ttlMilliseconds: ttl)
+            return inputs.absentOutcome(ttl: ttl)
         case .load(let number, let old, let miss):
             return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
@@ -103,11 +103,11 @@ final class StrictCache: Consistency {
         do {
             return try await fallbackLoader.loadLocally(key, intent: intent)
         } catch {
-            guard cache.staleWindow > 0 else { throw error }
+            guard cache.staleWindow > .zero else { throw error }
             for voter in quorum.voters(of: key.hash, cluster.routing) {
                 let found = await storedValue(key, at: voter)
                 guard let found, found.stamp == intent.known else { continue }
-                if found.ttlMilliseconds == 0 {
+                if found.ttl == .zero {
                     statistics.counters.add(.expiredHits)
                 }
                 return .found(found)

@@ -203,13 +203,13 @@ package final class VoterDriver: Plugin {
 
     /// Answers a seal on the machines' queue. A slot's new voter sends a seal to stop this peer from voting under earlier placements.
     /// - Parameters:
-    ///   - deadline: The monotonic time in nanoseconds at which the sender gives up and retries. Expired requests are skipped, because
+    ///   - deadline: The time at which the sender gives up and retries. Expired requests are skipped, because
     ///     otherwise a backlog would never shrink.
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
     package func respond(
         _ seal: Seal,
         _ sizes: QuorumSizes,
-        until deadline: Int64,
+        until deadline: MonotonicTime,
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
         let queuedCount = queuedSeals.add(1, ordering: .relaxed).newValue
@@ -220,7 +220,7 @@ package final class VoterDriver: Plugin {
         }
         executor.execute { [self] in
             queuedSeals.subtract(1, ordering: .relaxed)
-            guard ClusterClock.monotonicNanoseconds < deadline else {
+            guard ClusterClock.monotonicNow < deadline else {
                 completion(nil)
                 return
             }

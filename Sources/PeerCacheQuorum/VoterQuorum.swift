@@ -26,12 +26,12 @@ final class VoterQuorum: Sendable {
         return [cluster.me] + voterIDs.filter { $0 != cluster.me }
     }
 
-    private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.defaultTimeout.nanoseconds }
+    private var quorumDeadline: MonotonicTime { ClusterClock.monotonicNow + cluster.defaultTimeout.span }
 
     /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
     private func withQuorumRetries<Result>(
         on hash: UInt64,
-        deadline: Int64,
+        deadline: MonotonicTime,
         _ attempt: (Routing, [PeerID]) async throws -> Result?
     ) async throws -> Result? {
         var backoff = Self.minBackoff
@@ -44,7 +44,7 @@ final class VoterQuorum: Sendable {
             if voters.count >= sizes.votersMin, let result = try await attempt(routing, voters) {
                 return result
             }
-            guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
+            guard ClusterClock.monotonicNow < deadline else { return nil }
             // Back off to give the peers time to agree on the voters.
             try await ClusterClock.sleep(for: backoff)
             backoff = min(backoff * 2, Self.maxBackoff)

@@ -83,15 +83,15 @@ package final class Cluster: Sendable {
             return .unanswered(.unreachable)
         }
 
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let timeout = limit.timeout(at: now)
         // Fail fast once the deadline has passed. Otherwise, each remaining key of a batch would wait for an unresponsive peer.
         let failsIfUnresponsive = failsIfUnresponsive || now >= limit.deadline
 
         var measured = MeasuredCall(connection, startedAt: now, cluster: name)
         let response = await connection.call(
-            nowNanoseconds: now,
-            deadlineNanoseconds: now &+ timeout,
+            now: now,
+            deadline: now + timeout,
             large: message.content?.large,
             cancellation: message.request.cancellationPolicy,
             isAbandoned: isAbandoned,
@@ -99,7 +99,7 @@ package final class Cluster: Sendable {
             silenceLimit: limit.silenceLimit(at: now)
         ) { id, frames in
             measured.encode(into: &frames) { frames in
-                message.encode(id: id, timeoutMilliseconds: RequestTimeout.milliseconds(of: timeout), into: &frames)
+                message.encode(id: id, timeout: timeout, into: &frames)
             }
         }
         measured.end(with: response, recordingIn: callDurations)
@@ -153,12 +153,12 @@ package final class Cluster: Sendable {
 
     /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead within
     /// this time. If the owner is still a member afterwards, it is probably alive. It may then be accepting writes that the replica misses.
-    private static let disconnectedReadWindow = Duration.seconds(5)
+    private static let disconnectedReadWindow = TimeSpan.seconds(5)
 
     /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.
     package func isRecentlyConnected(_ other: PeerID) -> Bool {
         guard !isObserver, let since = directory.disconnectedSince(other) else { return true }
-        return ClusterClock.monotonicNanoseconds - since < Self.disconnectedReadWindow.nanosecondsSaturating
+        return ClusterClock.monotonicNow - since < Self.disconnectedReadWindow
     }
 
     /// Returns whether requests can be sent to the peer. A killed peer's connection stays in the directory briefly, but rejects calls.
@@ -169,7 +169,7 @@ package final class Cluster: Sendable {
     /// Waits until the placement changes or a connection to the peer is available. Returns `false` on timeout.
     @discardableResult
     package func waitForConnection(to other: PeerID?, orChangeOf digest: UInt64, within timeout: Duration) async -> Bool {
-        let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
+        let deadline = ClusterClock.monotonicNow + TimeSpan(timeout)
         if isObserver, let other, !isConnected(to: other) {
             lifecycle.transport?.connect(to: other)
         }

@@ -8,7 +8,7 @@ internal import Tracing
 /// context, tracing costs one task-local lookup.
 struct MeasuredCall {
     private let connection: PeerConnection
-    private let startedAt: Int64
+    private let startedAt: MonotonicTime
     private var kind = RequestKind.get
     #if Tracing
     private let span: (any Span)?
@@ -16,7 +16,7 @@ struct MeasuredCall {
     private var cache = ""
     #endif
 
-    init(_ connection: PeerConnection, startedAt: Int64, cluster: String) {
+    init(_ connection: PeerConnection, startedAt: MonotonicTime, cluster: String) {
         self.connection = connection
         self.startedAt = startedAt
         #if Tracing
@@ -50,9 +50,9 @@ struct MeasuredCall {
     }
 
     func end(with response: Response, recordingIn durations: StripedHistograms<CallKind>) {
-        let duration = ClusterClock.monotonicNanoseconds &- startedAt
-        durations.record(CallKind(kind), nanoseconds: duration)
-        connection.traffic.recordCall(nanoseconds: duration)
+        let duration = ClusterClock.monotonicNow - startedAt
+        durations.record(CallKind(kind), duration: duration)
+        connection.traffic.recordCall(duration: duration)
         #if Tracing
         if let span {
             end(span, with: response)

@@ -7,8 +7,8 @@ package final class PeerLifecycle: Sendable {
         case starting
         /// The peer is listening, but is still looking for other peers. (An observer only needs to find one peer that holds slots.)
         /// Operations wait during this phase, because other peers would not see their writes. All waiting operations time out at
-        /// `deadline`, which is a monotonic time. The deadline is one `requestTimeout` after the first operation began to wait.
-        case discovering(PeerTransport, deadline: Int64?)
+        /// `deadline`, which is one `requestTimeout` after the first operation began to wait.
+        case discovering(PeerTransport, deadline: MonotonicTime?)
         /// The peer has joined its cluster.
         case running(PeerTransport)
         /// The peer has no network and owns all keys. This is used in unit tests.
@@ -201,7 +201,7 @@ package final class PeerLifecycle: Sendable {
         if isOpen.load(ordering: .acquiring) {
             return
         }
-        let waitDeadline = ClusterClock.monotonicNanoseconds &+ startTimeout.nanosecondsSaturating
+        let waitDeadline = ClusterClock.monotonicNow + TimeSpan(startTimeout)
         while true {
             switch currentPhase {
             case .running, .alone, .stopping:
@@ -243,7 +243,7 @@ package final class PeerLifecycle: Sendable {
     }
 
     /// Returns the deadline that all waiting operations share. The first operation to wait sets it to `callerDeadline`.
-    private func sharedDeadline(_ callerDeadline: Int64) -> Int64 {
+    private func sharedDeadline(_ callerDeadline: MonotonicTime) -> MonotonicTime {
         phase.withLock { phase in
             guard case .discovering(let transport, let shared) = phase else { return callerDeadline }
             if let shared {

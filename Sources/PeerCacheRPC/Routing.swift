@@ -60,7 +60,7 @@ package final class RoutingTable: Sendable {
     }
 
     /// Waits until the placement's digest differs from `digest`. Returns `false` if the deadline passes first.
-    package func waitForChange(of digest: UInt64, deadlineNanoseconds: Int64) async -> Bool {
-        await changes.wait(until: deadlineNanoseconds) { routing.digest != digest }
+    package func waitForChange(of digest: UInt64, deadline: MonotonicTime) async -> Bool {
+        await changes.wait(until: deadline) { routing.digest != digest }
     }
 }

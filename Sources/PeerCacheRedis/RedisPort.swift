@@ -51,7 +51,7 @@ public final class RedisPort: Service, Sendable {
     /// The length of the queue of connections that have not been accepted yet. Redis has the same default.
     private static let backlog: Int32 = 511
     /// How long a shutdown waits for the commands in flight.
-    private static let drainNanoseconds: Int64 = 2_000_000_000
+    private static let drainTimeout = TimeSpan.seconds(2)
 
     private let peer: CachePeer
     private let host: String
@@ -231,8 +231,8 @@ public final class RedisPort: Service, Sendable {
             connection.pipeline.fireUserInboundEventTriggered(ServerShutdownEvent())
         }
 
-        let deadline = ClusterClock.monotonicNanoseconds + Self.drainNanoseconds
-        while !connections.isEmpty, ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
+        let deadline = ClusterClock.monotonicNow + Self.drainTimeout
+        while !connections.isEmpty, ClusterClock.monotonicNow < deadline, !Task.isCancelled {
             try? await ClusterClock.sleep(for: .milliseconds(5))
         }
 

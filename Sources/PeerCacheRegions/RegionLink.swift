@@ -22,7 +22,7 @@ package final class RegionLink: Sendable {
         var isProbing = false
 
         /// Whether the limits allow another batch. While the region is down, only one batch is sent at a time.
-        func maySend(at now: Int64) -> Bool {
+        func maySend(at now: WallTime) -> Bool {
             guard keysInFlight < RegionLink.maxKeysInFlight else { return false }
             if health.isDown {
                 return batchesInFlight < 1 && now >= health.nextTryAt
@@ -42,10 +42,10 @@ package final class RegionLink: Sendable {
     /// The maximum number of batches in flight, and of keys in those batches.
     private static let maxBatchesInFlight = 1024
     private static let maxKeysInFlight = 4096
-    /// The region is probed if it has not responded to any request for this many milliseconds.
-    private static let probeInterval: Int64 = 1_000
-    /// If delivering an invalidation takes longer than this many milliseconds, it is repeated later. The databases may be lagging too.
-    private static let lateThreshold: Int64 = 2_000
+    /// The region is probed if it has not responded to any request for this long.
+    private static let probeInterval = TimeSpan.seconds(1)
+    /// If delivering an invalidation takes longer than this, it is repeated later. The databases may be lagging too.
+    private static let lateThreshold = TimeSpan.seconds(2)
 
     package init(
         _ name: String,
@@ -64,7 +64,7 @@ package final class RegionLink: Sendable {
         state = Lock(State(outbox: Outbox(bytesMax: outboxBytes)))
     }
 
-    private var now: Int64 { Int64(clamping: cluster.milliseconds) }
+    private var now: WallTime { cluster.time }
 
     /// Runs the observer until the task is cancelled, and restarts it if it ends.
     package func run() async {
@@ -100,17 +100,17 @@ package final class RegionLink: Sendable {
         package let name: String
         /// Whether the region has responded within the last few seconds.
         package var isReachable: Bool
-        /// The age of the oldest unacknowledged change, in milliseconds.
-        package var lag: Int64
+        /// The age of the oldest unacknowledged change.
+        package var lag: TimeSpan
         package var waiting: Int
     }
 
     package var status: Status {
         let now = now
         return state.withLock { state in
-            let oldestChange = state.outbox.oldest.map { Int64(clamping: $0.milliseconds) }
+            let oldestChange = state.outbox.oldest?.time
             let oldest = [oldestChange, state.dirtyBuckets.oldest].compactMap(\.self).min()
-            let lag = max(0, now - (oldest ?? now))
+            let lag = max(.zero, now - (oldest ?? now))
             return Status(name: name, isReachable: !state.health.isDown, lag: lag, waiting: state.outbox.count)
         }
     }
@@ -179,7 +179,7 @@ package final class RegionLink: Sendable {
         let now = now
         let observer = state.withLock { state -> RemoteRegion? in
             guard let observer = state.remote, !state.isProbing else { return nil }
-            guard now - state.health.respondedAt >= Self.probeInterval else { return nil }
+            guard state.health.silence(at: now) >= Self.probeInterval else { return nil }
             state.isProbing = true
             return observer
         }
@@ -226,7 +226,7 @@ package final class RegionLink: Sendable {
         }
     }
 
-    private func take(at now: Int64) -> (Delivery, RemoteRegion)? {
+    private func take(at now: WallTime) -> (Delivery, RemoteRegion)? {
         state.withLock { state in
             guard let observer = state.remote, state.maySend(at: now) else { return nil }
             if let buckets = state.dirtyBuckets.take(at: now) {
@@ -334,7 +334,7 @@ package final class RegionLink: Sendable {
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
     private func ended(_ delivery: Delivery, unacknowledged undelivered: Delivery?) {
         let now = now
-        let lag = caches.all.map(\.descriptor.options.sourceLag.millisecondsRoundedUp).max() ?? 0
+        let lag = caches.all.map { TimeSpan($0.descriptor.options.sourceLag).roundedUpToMilliseconds }.max() ?? .zero
         let didRespond = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
         let didChange = state.withLock { state in
             state.batchesInFlight -= 1
@@ -352,7 +352,7 @@ package final class RegionLink: Sendable {
 
                 var delay = backlog
                 if let oldest = delivered.oldest {
-                    delay = max(backlog, now - Int64(clamping: oldest.milliseconds))
+                    delay = max(backlog, now - oldest.time)
                 }
                 // Database replication may be delayed too, so the other region could reload old data. Invalidate again later.
                 if delay > Self.lateThreshold {
@@ -385,6 +385,6 @@ package final class RegionLink: Sendable {
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
         guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey) else { return nil }
         guard found.stamp <= change.stamp, found.bytes.readableBytes <= WireLimits.chunkBytes else { return nil }
-        return .value(found.bytes, ttl: found.ttl, isFill: false, tags: found.tags)
+        return .value(found.bytes, ttl: found.ttl?.duration, isFill: false, tags: found.tags)
     }
 }

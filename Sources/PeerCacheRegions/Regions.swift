@@ -7,7 +7,7 @@ package import PeerCacheEngine
 /// The plug-in that sends invalidations to other regions (`regions.md`). Normally, a key's owner sends the invalidation for each write. The
 /// plug-in also tracks the writes that this peer receives as a replica. If their owner dies, this peer sends the invalidations instead.
 package final class Regions: Plugin, WriteObserver {
-    private static let drainNanoseconds: Int64 = 1_000_000_000
+    private static let drainTimeout = TimeSpan.seconds(1)
 
     package let links: [RegionLink]
     private let recent = Lock(RecentReplicatedWrites())
@@ -41,7 +41,7 @@ package final class Regions: Plugin, WriteObserver {
     /// Called every 100 ms.
     package func tick() {
         let hasOutage = links.contains { !$0.isReachable }
-        recent.withLock { $0.tick(at: Int64(clamping: cluster.milliseconds), keepsRecords: hasOutage) }
+        recent.withLock { $0.tick(at: cluster.time, keepsRecords: hasOutage) }
         for link in links {
             link.tick()
         }
@@ -126,8 +126,8 @@ package final class Regions: Plugin, WriteObserver {
 
     /// Waits up to one second for pending invalidations to be acknowledged, and then hands off the rest to the other members.
     package func drain() async {
-        let deadline = ClusterClock.monotonicNanoseconds &+ Self.drainNanoseconds
-        while links.contains(where: { $0.isReachable && !$0.unacknowledged.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
+        let deadline = ClusterClock.monotonicNow + Self.drainTimeout
+        while links.contains(where: { $0.isReachable && !$0.unacknowledged.isEmpty }), ClusterClock.monotonicNow < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return }
         }
 

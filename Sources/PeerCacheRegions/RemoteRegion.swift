@@ -17,7 +17,7 @@ struct RemoteRegion: Sendable {
     private static let probedMembersMax = 3
     private static let roundsMax = 5
     /// How long to wait for a new placement before the next round.
-    private static let roundDelayNanoseconds: Int64 = 100_000_000
+    private static let roundDelay = TimeSpan.milliseconds(100)
 
     let cluster: Cluster
 
@@ -107,8 +107,8 @@ struct RemoteRegion: Sendable {
             if isAcknowledged, cluster.routing.digest == routing.digest {
                 return true
             }
-            let deadline = ClusterClock.monotonicNanoseconds &+ Self.roundDelayNanoseconds
-            _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: deadline)
+            let deadline = ClusterClock.monotonicNow + Self.roundDelay
+            _ = await cluster.table.waitForChange(of: routing.digest, deadline: deadline)
         }
         return false
     }

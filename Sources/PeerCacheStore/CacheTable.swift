@@ -183,7 +183,7 @@ struct CacheTable: ~Copyable {
         self.registry.withLock { registry in
             for cache in registry.names.indices {
                 registry.watermarkOrigins[cache] = 0
-                state(UInt16(cache))?.pointee.watermarkClock.store(0, ordering: .releasing)
+                state(UInt16(cache))?.pointee.watermarkClock.store(.zero, ordering: .releasing)
             }
         }
     }
@@ -192,7 +192,7 @@ struct CacheTable: ~Copyable {
     func watermark(_ cache: UInt16) -> Stamp {
         guard let cacheState = state(cache) else { return .zero }
         // No real stamp has a clock of zero, so a cache that was never cleared needs no lock.
-        if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == 0 {
+        if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == .zero {
             return .zero
         }
         return registry.withLock { registry in
@@ -204,7 +204,7 @@ struct CacheTable: ~Copyable {
 
     /// Returns whether a stamp is at or below its cache's watermark. This takes a single load unless the clocks are equal.
     @inline(__always)
-    func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
+    func isCleared(_ cache: UInt16, clock: ClockReading, origin: UInt32) -> Bool {
         guard let cacheState = state(cache) else { return false }
         let limit = cacheState.pointee.watermarkClock.load(ordering: .acquiring)
         if clock > limit {

@@ -199,7 +199,7 @@ extension Shard {
         let hash = request.hash
         let chunk = pending.chunk
         seqLock.write {
-            entry.publish(hash: hash, chunk: chunk, length: request.length, expiry: expiry?.value ?? 0, stamp: stamp, status: status)
+            entry.publish(hash: hash, chunk: chunk, length: request.length, expiry: expiry ?? Tick(0), stamp: stamp, status: status)
             if isNew {
                 let isInserted = index.insert(hash, handle)
                 assert(isInserted)

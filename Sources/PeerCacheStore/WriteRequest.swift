@@ -16,8 +16,8 @@ struct WriteRequest {
     /// The value's tags, encoded as in ``ValueTags/bytes``.
     var tags = UnsafeRawBufferPointer(start: nil, count: 0)
     var now: Tick
-    /// How long the value is kept after its TTL so that it can be served stale, in ticks of 64 ms.
-    var staleWindow: UInt32 = 0
+    /// How long the value is kept after its TTL so that it can be served stale.
+    var staleWindow = TickSpan.zero
 
     static let keyBytesMax = 1024
 
@@ -108,7 +108,7 @@ struct WriteRequest {
         case .value(_, nil, _):
             false
         case .value(_, let ttl?, _):
-            ttl <= .zero && staleWindow == 0
+            ttl <= .zero && staleWindow == .zero
         case .absence(let ttl):
             ttl <= .zero
         case .tombstone(_, let keepUntil):

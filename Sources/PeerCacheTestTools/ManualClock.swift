@@ -2,7 +2,7 @@
 // same seed. The module does not depend on the cache itself, so the tests of lower-level modules can use it. `PeerCacheTesting` re-exports
 // it for applications.
 
-internal import PeerCacheCore
+package import PeerCacheCore
 
 /// A clock that advances only when a test tells it to. It has a monotonic time and a wall-clock time, and the wall clock can be set
 /// separately to simulate clock steps or skew.
@@ -13,8 +13,8 @@ public final class ManualClock: Sendable {
     }
 
     private struct State {
-        var nanoseconds: Int64 = 0
-        var wallMilliseconds: UInt64
+        var elapsed = TimeSpan.zero
+        var wall: WallTime
         var watchers: [Watcher] = []
         var lastWatcherID = 0
     }
@@ -23,34 +23,44 @@ public final class ManualClock: Sendable {
 
     /// Creates a clock whose wall-clock time starts at `wallMilliseconds`, in milliseconds since 1970.
     public init(wallMilliseconds: UInt64 = 1_700_000_000_000) {
-        state = Lock(State(wallMilliseconds: wallMilliseconds))
+        state = Lock(State(wall: WallTime(milliseconds: wallMilliseconds)))
     }
 
     /// The monotonic time, in nanoseconds since the clock was created.
-    public var nanoseconds: Int64 { state.withLock { $0.nanoseconds } }
+    public var nanoseconds: Int64 { elapsed.nanoseconds }
 
     /// The wall-clock time, in milliseconds since 1970.
-    public var wallMilliseconds: UInt64 { state.withLock { $0.wallMilliseconds } }
+    public var wallMilliseconds: UInt64 { wallNow.milliseconds }
+
+    /// The time by which the clock has been advanced.
+    package var elapsed: TimeSpan { state.withLock { $0.elapsed } }
+
+    package var wallNow: WallTime { state.withLock { $0.wall } }
 
     /// Advances the monotonic time and the wall clock. The clock stops a hundred years after its start, and ignores negative durations.
     /// When this method returns, the peers that use this clock have dropped their expired entries.
     public func advance(by duration: Duration) {
-        var left = duration.nanosecondsSaturating
-        while left > 0, move(by: min(left, Self.stepMax)) {
+        var left = TimeSpan(duration)
+        while left > .zero {
+            let hasMoved = move(by: min(left, Self.stepMax))
+            guard hasMoved else { return }
             left -= Self.stepMax
         }
     }
 
     /// Long advances are split into steps of one year, because a store cannot compare timestamps that are more than four years apart.
-    private static let stepMax: Int64 = 365 * 86_400 * 1_000_000_000
+    private static let stepMax = TimeSpan.seconds(365 * 86_400)
+    /// No step starts after this time, so the clock stops after a hundred years.
+    private static let lastStepStart = stepMax * 99
 
     /// Advances the clock and notifies the watchers. Returns false if the clock has reached its limit.
-    private func move(by step: Int64) -> Bool {
+    private func move(by step: TimeSpan) -> Bool {
         let watchers: [Watcher]? = state.withLock { state in
-            guard state.nanoseconds <= 99 * Self.stepMax else { return nil }
-            let before = state.nanoseconds
-            state.nanoseconds += step
-            state.wallMilliseconds &+= UInt64(state.nanoseconds / 1_000_000 - before / 1_000_000)
+            guard state.elapsed <= Self.lastStepStart else { return nil }
+            let before = state.elapsed
+            state.elapsed += step
+            // The wall clock has no fractions of a millisecond. Rounding both ends lets the fractions of many small steps add up.
+            state.wall += state.elapsed.roundedDownToMilliseconds - before.roundedDownToMilliseconds
             return state.watchers
         }
         guard let watchers else { return false }
@@ -64,7 +74,7 @@ public final class ManualClock: Sendable {
 
     /// Moves only the wall clock, either forwards or backwards.
     public func setWallClock(milliseconds: UInt64) {
-        state.withLock { $0.wallMilliseconds = milliseconds }
+        state.withLock { $0.wall = WallTime(milliseconds: milliseconds) }
     }
 
     /// Calls `watcher` after every advance of the clock, until it returns false.

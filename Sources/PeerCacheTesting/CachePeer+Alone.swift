@@ -26,7 +26,7 @@ extension CachePeer {
         configure(&configuration)
         configuration.role = .peer
         let clusterClock = clock.map { clock in
-            ClusterClock(wall: { clock.wallMilliseconds }, testClock: TestClock(isFrozen: true) { clock.nanoseconds })
+            ClusterClock(wall: { clock.wallNow }, testClock: TestClock(isFrozen: true) { clock.elapsed })
         }
         let peer = try CachePeer(configuration: configuration, clock: clusterClock ?? ClusterClock())
         peer.startStandalone()

@@ -37,7 +37,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         if let value {
             content = .value(value, expiresAt: nil, typeFingerprint: 0, datasetHash: 0)
         }
-        let record = TierRecord(Stamp(clock: clock, origin: origin), content)
+        let record = TierRecord(Stamp(clock: ClockReading(rawValue: clock), origin: origin), content)
         return TierEntry(key: names.entry(key), value: record.bytes, lifetime: .seconds(60))
     }
 

@@ -158,8 +158,8 @@ public final class TestCluster: Sendable {
 
         let clock = clock
         let clusterClock = ClusterClock(
-            wall: { ClusterClock.wallMilliseconds &+ UInt64(clock.nanoseconds / 1_000_000) },
-            testClock: TestClock(isFrozen: false) { clock.nanoseconds }
+            wall: { ClusterClock.wallNow + clock.elapsed },
+            testClock: TestClock(isFrozen: false) { clock.elapsed }
         )
         do {
             let peer = try CachePeer(configuration: configuration, clock: clusterClock)
@@ -193,14 +193,14 @@ public final class TestCluster: Sendable {
 
     /// Waits for a condition. Outside the simulation this method polls, because no single signal covers the state of several peers.
     func wait(for expectation: String, _ condition: () -> Bool) async throws {
-        let deadline = ClusterClock.monotonicNanoseconds &+ 60_000_000_000
+        let deadline = ClusterClock.monotonicNow + .seconds(60)
         while !condition() {
             for member in members {
                 if let failure = member.failure {
                     throw failure
                 }
             }
-            guard ClusterClock.monotonicNanoseconds < deadline else {
+            guard ClusterClock.monotonicNow < deadline else {
                 let states = members.map { "\($0.peer.address ?? $0.peer.id): \($0.peer.readiness.reasons)" }
                 throw TestClusterError(description: "Timed out after 60 s waiting for \(expectation). \(states.joined(separator: "; "))")
             }

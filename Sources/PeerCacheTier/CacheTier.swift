@@ -81,7 +81,7 @@ package final class CacheTier: BackingStore {
             return .unknown
         }
 
-        let now = tier.cluster.milliseconds
+        let now = tier.cluster.time
         let lacksFingerprint = typeFingerprint == 0 && cache.types.isVersioned
         let hasCompatibleTypes = cache.acceptsFingerprint(types: typeFingerprint) && !lacksFingerprint
         guard hasCompatibleTypes, value.count <= tier.cluster.valueBytesMax else {
@@ -90,17 +90,17 @@ package final class CacheTier: BackingStore {
         }
 
         // The record may come from an earlier cluster whose clock was ahead of ours. In that case, count the TTL from the record's stamp.
-        let start = max(now, record.stamp.milliseconds)
+        let start = max(now, record.stamp.time)
         if let expiresAt, expiresAt <= start {
             statistics.counters.add(.tierMisses)
             return .miss
         }
 
         statistics.counters.add(.tierHits)
-        let remaining = expiresAt.map { $0 - start }
-        let age = now - min(now, stamp.milliseconds)
-        let ttl = remaining.map { Duration(milliseconds: $0 + age) }
-        let found = FoundValue(bytes: ByteBuffer(bytes: value), stamp: stamp, ttlMilliseconds: remaining, source: .own)
+        let remaining = expiresAt.map { TimeToLive(from: start, until: $0) }
+        let age = max(.zero, now - stamp.time)
+        let ttl = remaining.map { $0.duration + age.duration }
+        let found = FoundValue(bytes: ByteBuffer(bytes: value), stamp: stamp, ttl: remaining, source: .own)
         return .found(found, ttl: ttl)
     }
 }

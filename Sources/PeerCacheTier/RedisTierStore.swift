@@ -25,15 +25,15 @@ package final class RedisTierStore: TierBackend {
     private static let serverIsFull: Int64 = 2
     /// A connection accepts replies of at least this size, even if values are smaller, because `INFO` needs the room.
     private static let replyLimitMin = 1 << 20
-    private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
+    private static let warningInterval = TimeSpan.seconds(60)
 
     private let address: RedisAddress
     private let group: any EventLoopGroup
     private let valueBytesMax: Int
     private let logger: Logger
     private let connections = Lock<Connections?>(nil)
-    /// When the last warning about a full server was logged, in monotonic nanoseconds.
-    private let warnedAt = Lock<Int64?>(nil)
+    /// When the last warning about a full server was logged.
+    private let warnedAt = Lock<MonotonicTime?>(nil)
 
     /// - Parameter valueBytesMax: The maximum size of a stored value. Larger values are treated as missing.
     package init(_ address: RedisAddress, group: any EventLoopGroup, valueBytesMax: Int, logger: Logger) {
@@ -97,9 +97,9 @@ package final class RedisTierStore: TierBackend {
         var commands = RedisCommands()
         for entry in entries {
             // The script treats a TTL of 0 as no expiry.
-            var ttlMilliseconds: Int64 = 0
+            var ttl = TimeToLive.zero
             if let lifetime = entry.lifetime {
-                ttlMilliseconds = max(1, lifetime.nanosecondsSaturating / 1_000_000)
+                ttl = TimeToLive(roundingDown: max(.milliseconds(1), TimeSpan(lifetime)))
             }
             commands.append(
                 Array("EVALSHA".utf8),
@@ -107,7 +107,7 @@ package final class RedisTierStore: TierBackend {
                 [UInt8(ascii: "1")],
                 entry.key,
                 entry.value,
-                Array("\(ttlMilliseconds)".utf8)
+                Array("\(ttl.milliseconds)".utf8)
             )
         }
 
@@ -256,9 +256,9 @@ package final class RedisTierStore: TierBackend {
     }
 
     private func warnOfFullServer() {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let shouldWarn = warnedAt.withLock { warnedAt in
-            if let warnedAt, now - warnedAt <= Self.warningIntervalNanoseconds {
+            if let warnedAt, now - warnedAt <= Self.warningInterval {
                 return false
             }
             warnedAt = now

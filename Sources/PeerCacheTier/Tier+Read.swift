@@ -24,7 +24,7 @@ extension Tier {
         let storedWatermark = TierWatermark(watermarkValue, in: expected.datasetID)
         // The store has lost the watermark, or other peers have replaced it because they found an older dataset. Check at the next tick.
         if storedWatermark == nil || storedWatermark != expected.watermark {
-            state.withLock { $0.nextWatermarkCheck = .min }
+            state.withLock { $0.nextWatermarkCheck = .distantPast }
         }
         // The known watermark can replace a lost one, but not one that is invalid or belongs to another dataset.
         let effectiveWatermark = watermarkValue == nil ? expected.watermark : storedWatermark

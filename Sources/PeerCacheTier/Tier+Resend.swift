@@ -4,13 +4,13 @@ internal import PeerCacheEngine
 extension Tier {
     /// A resend pauses while the outbox holds more than this many changes.
     private static let waitingMax = 512
-    /// A resend also covers this many milliseconds before the outage or takeover, for the writes that were in flight.
-    private static let inFlightMilliseconds: Int64 = 10_000
+    /// A resend also covers this much time before the outage or takeover, for the writes that were in flight.
+    private static let inFlightMargin = TimeSpan.seconds(10)
 
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
         let routing = cluster.routing
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let (old, outageStart) = state.withLock { state in
             let old = exchange(&state.routing, with: routing)
             return (old, state.link.outage(at: now))
@@ -19,10 +19,8 @@ extension Tier {
         guard !old.placement.isEmpty, routing.myIndex != nil else { return }
 
         // Resend everything from the start of the last store outage, if there was one.
-        let sinceOutage = max(0, now - (outageStart ?? now))
-        let age = UInt64(sinceOutage / 1_000_000 + Self.inFlightMilliseconds)
-        let clock = cluster.milliseconds
-        let since = clock - min(clock, age)
+        let sinceOutage = max(.zero, now - (outageStart ?? now))
+        let since = cluster.time - (sinceOutage + Self.inFlightMargin)
         _ = tasks.start {
             for slot in Slot.all {
                 let isTakenOver = routing.placement.owner(of: slot) == routing.me && old.placement.owner(of: slot) != old.me
@@ -76,7 +74,7 @@ extension Tier {
                 guard cluster.routing.placement.owner(of: slot) == cluster.me else { return false }
                 guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return false }
             }
-            enqueueEntries(slot, since: 0)
+            enqueueEntries(slot, since: .distantPast)
             while pendingCount > Self.waitingMax {
                 flush()
                 guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
@@ -88,13 +86,13 @@ extension Tier {
         return true
     }
 
-    /// - Parameter since: Entries older than this time, in milliseconds since 1970, are left out.
-    private func enqueueEntries(_ slot: Slot, since: UInt64) {
+    /// - Parameter since: Entries older than this cluster time are left out.
+    private func enqueueEntries(_ slot: Slot, since: WallTime) {
         let caches = caches.byIndex
         var changes: [(OwnedKey, Stamp)] = []
         for bucket in BucketIndex.all(of: slot) {
             _ = replicator.store.readBucket(bucket, now: cluster.clock.tick(), valueBytesMax: { 0 }) { id, key, info, _ in
-                guard info.stamp.milliseconds >= since, cacheTier(of: caches[id.cache]) != nil else { return }
+                guard info.stamp.time >= since, cacheTier(of: caches[id.cache]) != nil else { return }
                 changes.append((OwnedKey(cache: id.cache, bytes: Array(key)), info.stamp))
             }
         }

@@ -8,9 +8,9 @@ extension Tier {
     /// The maximum size of one write operation. A value that is larger than this is still written.
     private static let bytesMax = 1 << 20
     /// The longest interval between two checks of the watermarks by one peer.
-    private static let checkIntervalSecondsMax = 10
+    private static let checkIntervalMax = TimeSpan.seconds(10)
     /// A stamp counts as being in the future if it is ahead by more than this. The clocks of connected peers differ by much less.
-    private static let clockMarginMilliseconds: UInt64 = 500
+    private static let clockMargin = TimeSpan.milliseconds(500)
 
     // MARK: Watermarks
 
@@ -28,8 +28,7 @@ extension Tier {
         let caches = caches.all.filter { cacheTier(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
         let memberCount = cluster.routing.placement.members.count
-        let intervalSeconds = max(1, min(memberCount, Self.checkIntervalSecondsMax))
-        let interval = Int64(intervalSeconds) * 1_000_000_000
+        let interval = min(TimeSpan.seconds(1) * max(1, memberCount), Self.checkIntervalMax)
         let check = state.withLock { Self.beginWatermarkCheck(of: caches, interval: interval, &$0) }
         guard let check, !check.caches.isEmpty else { return }
 
@@ -44,8 +43,8 @@ extension Tier {
     }
 
     /// Returns the check that is due, if there is one. Missing watermarks take priority over the periodic check.
-    private static func beginWatermarkCheck(of caches: [UntypedCache], interval: Int64, _ state: inout State) -> WatermarkCheck? {
-        let now = ClusterClock.monotonicNanoseconds
+    private static func beginWatermarkCheck(of caches: [UntypedCache], interval: TimeSpan, _ state: inout State) -> WatermarkCheck? {
+        let now = ClusterClock.monotonicNow
         guard state.link.isUp, !state.isCreatingWatermarks else { return nil }
 
         let missing = caches.filter { state.watermarks[$0.index] == nil }
@@ -215,14 +214,14 @@ extension Tier {
         guard let found = cache.entries.storedValue(change.hashedKey), found.tags.isEmpty else {
             return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
-        let expiresAt = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
+        let expiresAt = found.ttl.map { cluster.time + $0 }
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView),
             expiresAt: expiresAt,
             typeFingerprint: cache.descriptor.typeFingerprint,
             datasetHash: datasetHash
         )
-        let lifetime = min(found.ttl ?? keepFor, keepFor)
+        let lifetime = min(found.ttl?.duration ?? keepFor, keepFor)
         return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
 
@@ -247,9 +246,9 @@ extension Tier {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }
 
-        let futureStart = cluster.milliseconds + Self.clockMarginMilliseconds
+        let futureStart = cluster.time + Self.clockMargin
         let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
-            guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.milliseconds > futureStart else { return nil }
+            guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.time > futureStart else { return nil }
             guard var record = TierRecord(entry.value) else { return nil }
             record.stamp = storedRecord.stamp.successor
             return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)

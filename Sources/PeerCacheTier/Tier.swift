@@ -5,8 +5,7 @@ package import PeerCacheEngine
 package final class Tier: Plugin {
     /// A store operation that is in flight.
     fileprivate struct Call: Sendable {
-        /// The operation's deadline, in monotonic nanoseconds.
-        let deadline: Int64
+        let deadline: MonotonicTime
         let fail: @Sendable () -> Void
         var task: UInt64?
     }
@@ -30,8 +29,8 @@ package final class Tier: Plugin {
         /// The watermark of each cache. Entries in the store are invalid if their stamp is at or below the watermark. This peer sees every
         /// `removeAll`, so it can restore a watermark that the store has lost.
         var watermarks: [CacheIndex: TierWatermark] = [:]
-        /// The time of the next check that the watermarks are still in the store, in monotonic nanoseconds.
-        var nextWatermarkCheck = Int64.min
+        /// The time of the next check that the watermarks are still in the store.
+        var nextWatermarkCheck = MonotonicTime.distantPast
         /// The ID of the dataset for which this peer has started or completed a resend of all its entries.
         var resentDatasetID = ""
         var isResending = false
@@ -51,16 +50,16 @@ package final class Tier: Plugin {
     package let keepFor: Duration
     package let state: Lock<State>
     package let tasks = TaskOwner(countMax: 65_536)
-    private let timeout: Int64
+    private let timeout: TimeSpan
     private let logger: Logger
     private let linkChanges = ChangeSignal()
 
-    /// The time limit for an attempt to connect, in nanoseconds. It is at least a second, because an attempt takes several round trips.
-    private var connectTimeout: Int64 { max(timeout, 1_000_000_000) }
+    /// The time limit for an attempt to connect. It is at least a second, because an attempt takes several round trips.
+    private var connectTimeout: TimeSpan { max(timeout, .seconds(1)) }
     /// The lowest throughput to expect from the store. It determines how much extra time an operation gets for large values.
-    private static let bytesPerSecondMin: Int64 = 10_000_000
+    private static let bytesPerSecondMin = 10_000_000
     /// How long a stopping peer waits for its changes to be written.
-    private static let drainNanoseconds: Int64 = 1_000_000_000
+    private static let drainTimeout = TimeSpan.seconds(1)
 
     package let cluster: Cluster
     package let caches: CacheRegistry
@@ -77,7 +76,7 @@ package final class Tier: Plugin {
     ) {
         self.store = store
         self.keepFor = keepFor
-        self.timeout = timeout.nanosecondsSaturating
+        self.timeout = TimeSpan(timeout)
         logger = cluster.logger
         self.cluster = cluster
         self.caches = caches
@@ -112,14 +111,14 @@ package final class Tier: Plugin {
         sending byteCount: Int = 0,
         _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
-        let transferTime = Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
+        let transferTime = TimeSpan.seconds(1) * byteCount / Self.bytesPerSecondMin
         let timeLimit = timeout + transferTime
         return await withCheckedContinuation { (continuation: CheckedContinuation<Output?, Never>) in
             let waiter = OnceContinuation(continuation)
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
                 state.lastCall += 1
-                state.calls[state.lastCall] = Call(deadline: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.resume(nil) })
+                state.calls[state.lastCall] = Call(deadline: ClusterClock.monotonicNow + timeLimit, fail: { waiter.resume(nil) })
                 return state.lastCall
             }
             guard let id else {
@@ -167,9 +166,9 @@ package final class Tier: Plugin {
     /// A peer calls this before it starts listening. That way, a slow store delays this peer's start but no requests from other peers.
     package func start() async {
         // Cache calls may be waiting for the peer to start, and they fail after `requestTimeout`. Use at most half of that time here.
-        let limit = min(connectTimeout, cluster.requestTimeout.nanosecondsSaturating / 2)
+        let limit = min(connectTimeout, TimeSpan(cluster.requestTimeout) / 2)
         tick()
-        await waitUntilStarted(deadline: ClusterClock.monotonicNanoseconds + limit)
+        await waitUntilStarted(deadline: ClusterClock.monotonicNow + limit)
         // A slow attempt continues in the background, but calls no longer wait for it.
         let waiters = state.withLock { state in
             state.link.endStartup()
@@ -182,7 +181,7 @@ package final class Tier: Plugin {
     }
 
     /// Waits for the first attempt to connect. The wait also ends if ``start()`` gives up on that attempt.
-    func waitUntilStarted(deadline: Int64 = .max) async {
+    func waitUntilStarted(deadline: MonotonicTime = .distantFuture) async {
         await linkChanges.wait(until: deadline) {
             state.withLock { !$0.link.isStarting }
         }
@@ -190,7 +189,7 @@ package final class Tier: Plugin {
 
     /// Enforces timeouts, reconnects to the store if necessary, and starts any pending work. Called every 100 ms.
     package func tick() {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         switch state.withLock({ nextStep(&$0, at: now) }) {
         case .timeOut:
             failed("the store did not respond in time")
@@ -215,7 +214,7 @@ package final class Tier: Plugin {
         case proceed
     }
 
-    private func nextStep(_ state: inout State, at now: Int64) -> ConnectionStep {
+    private func nextStep(_ state: inout State, at now: MonotonicTime) -> ConnectionStep {
         if state.calls.values.contains(where: { $0.deadline < now }) {
             return .timeOut
         }
@@ -232,13 +231,13 @@ package final class Tier: Plugin {
             let datasetID = try await store.connect()
             let isConnected = state.withLock { state in
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
-                state.link.connected(at: ClusterClock.monotonicNanoseconds)
+                state.link.connected(at: ClusterClock.monotonicNow)
                 state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != datasetID
                 if state.datasetID != datasetID {
                     state.watermarks = [:]
                 }
                 state.datasetID = datasetID
-                state.nextWatermarkCheck = .min
+                state.nextWatermarkCheck = .distantPast
                 return true
             }
             guard isConnected else { return }
@@ -268,7 +267,7 @@ package final class Tier: Plugin {
             let isRepeated = !state.link.isUp && state.lastFailureReason == reason
             aborted.isNewFailure = !state.isStopped && !isRepeated
             state.lastFailureReason = reason
-            state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: PeerRandom.fraction())
+            state.link.failed(at: ClusterClock.monotonicNow, jitter: PeerRandom.fraction())
 
             aborted.calls = Array(state.calls.values)
             state.calls = [:]
@@ -297,8 +296,8 @@ package final class Tier: Plugin {
 
     /// Waits up to one second for all changes to be written to the store. Returns early if the store is unreachable.
     package func drain() async {
-        let deadline = ClusterClock.monotonicNanoseconds &+ Self.drainNanoseconds
-        while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
+        let deadline = ClusterClock.monotonicNow + Self.drainTimeout
+        while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNow < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }
     }

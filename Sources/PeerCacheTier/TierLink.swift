@@ -1,27 +1,29 @@
-/// A pure state machine that tracks whether the backing store is up, and when to reconnect. All times are monotonic nanoseconds.
+internal import PeerCacheCore
+
+/// A pure state machine that tracks whether the backing store is up, and when to reconnect.
 struct TierLink: Sendable {
     private enum Phase: Sendable {
-        case down(retryAt: Int64)
-        case connecting(since: Int64)
-        case up(since: Int64)
+        case down(retryAt: MonotonicTime)
+        case connecting(since: MonotonicTime)
+        case up(since: MonotonicTime)
     }
 
-    private var phase = Phase.down(retryAt: .min)
+    private var phase = Phase.down(retryAt: .distantPast)
     /// The number of consecutive failures.
     private var failures = 0
     /// The last outage that this peer has seen. `ended` is `nil` while the outage continues.
-    private var lastOutage: (began: Int64, ended: Int64?)?
+    private var lastOutage: (began: MonotonicTime, ended: MonotonicTime?)?
     /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
 
-    static let minBackoff: Int64 = 100_000_000
-    static let maxBackoff: Int64 = 2_000_000_000
+    static let minBackoff = TimeSpan.milliseconds(100)
+    static let maxBackoff = TimeSpan.seconds(2)
     /// The backoff is reset once the store has been up for this long.
-    private static let backoffResetDelay: Int64 = 5_000_000_000
+    private static let backoffResetDelay = TimeSpan.seconds(5)
     /// The backoff stops doubling after this many failures, so that the shift cannot overflow.
     private static let doublingsMax = 10
     /// How long an outage still counts after it has ended.
-    private static let outageMemory: Int64 = 60_000_000_000
+    private static let outageMemory = TimeSpan.seconds(60)
 
     var isUp: Bool {
         if case .up = phase {
@@ -39,13 +41,13 @@ struct TierLink: Sendable {
     }
 
     /// Returns whether to start connecting now. It returns `true` only once per attempt.
-    mutating func beginConnecting(at now: Int64) -> Bool {
+    mutating func beginConnecting(at now: MonotonicTime) -> Bool {
         guard case .down(let retryAt) = phase, now >= retryAt else { return false }
         phase = .connecting(since: now)
         return true
     }
 
-    var connectingSince: Int64? {
+    var connectingSince: MonotonicTime? {
         if case .connecting(let since) = phase {
             since
         } else {
@@ -53,7 +55,7 @@ struct TierLink: Sendable {
         }
     }
 
-    mutating func connected(at now: Int64) {
+    mutating func connected(at now: MonotonicTime) {
         phase = .up(since: now)
         isStarting = false
         lastOutage?.ended = now
@@ -61,7 +63,7 @@ struct TierLink: Sendable {
 
     /// Records a failed operation or connection attempt, and schedules a reconnect with exponential backoff.
     /// - Parameter jitter: A random number in `0..<1`, so that the peers do not all reconnect at the same moment.
-    mutating func failed(at now: Int64, jitter: Double) {
+    mutating func failed(at now: MonotonicTime, jitter: Double) {
         if case .up(let since) = phase {
             lastOutage = (began: outage(at: now) ?? now, ended: nil)
             if now - since >= Self.backoffResetDelay {
@@ -69,10 +71,10 @@ struct TierLink: Sendable {
             }
         }
 
-        let doublings = Int64(min(failures, Self.doublingsMax))
-        let backoff = min(Self.maxBackoff, Self.minBackoff << doublings)
+        let doublings = min(failures, Self.doublingsMax)
+        let backoff = min(Self.maxBackoff, Self.minBackoff * (1 << doublings))
         let fixedDelay = backoff / 2
-        let randomDelay = Int64(Double(backoff / 2) * jitter)
+        let randomDelay = TimeSpan.nanoseconds(Int64(Double(fixedDelay.nanoseconds) * jitter))
         failures += 1
         isStarting = false
         phase = .down(retryAt: now + fixedDelay + randomDelay)
@@ -80,7 +82,7 @@ struct TierLink: Sendable {
 
     /// Returns when the last outage began, or `nil` if there was none recently. An outage still counts for a minute after it ends, because
     /// other peers may not have sent all of their queued changes yet.
-    func outage(at now: Int64) -> Int64? {
+    func outage(at now: MonotonicTime) -> MonotonicTime? {
         guard let lastOutage else { return nil }
         if let ended = lastOutage.ended, now - ended >= Self.outageMemory {
             return nil

@@ -6,10 +6,10 @@ package struct TierRecord: Sendable, Hashable {
     package enum Content: Sendable, Hashable {
         case removal
         /// - Parameters:
-        ///   - expiresAt: The expiry in milliseconds since 1970 by the cluster's clock, or `nil` if the value does not expire.
+        ///   - expiresAt: The expiry by the cluster's clock, or `nil` if the value does not expire.
         ///   - typeFingerprint: The cache's `CacheTypes.fingerprint`.
         ///   - datasetHash: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
-        case value([UInt8], expiresAt: UInt64?, typeFingerprint: UInt32, datasetHash: UInt64)
+        case value([UInt8], expiresAt: WallTime?, typeFingerprint: UInt32, datasetHash: UInt64)
         /// A cache's watermark. An entry is invalid if its stamp is at or below this record's stamp.
         /// - Parameter datasetID: The dataset ID at the time of writing.
         case watermark(datasetID: String)
@@ -69,13 +69,13 @@ package struct TierRecord: Sendable, Hashable {
 
     private func appendVersionAndStamp(to bytes: inout [UInt8]) {
         bytes.append(Self.version)
-        Self.append(stamp.clock, to: &bytes)
+        Self.append(stamp.clock.rawValue, to: &bytes)
         Self.append(stamp.origin, to: &bytes)
     }
 
-    private func appendHeader(_ kind: Kind, expiresAt: UInt64?, typeFingerprint: UInt32, datasetHash: UInt64, to bytes: inout [UInt8]) {
+    private func appendHeader(_ kind: Kind, expiresAt: WallTime?, typeFingerprint: UInt32, datasetHash: UInt64, to bytes: inout [UInt8]) {
         appendVersionAndStamp(to: &bytes)
-        Self.append(expiresAt ?? Self.noExpiry, to: &bytes)
+        Self.append(expiresAt?.milliseconds ?? Self.noExpiry, to: &bytes)
         bytes.append(kind.rawValue)
         Self.append(typeFingerprint, to: &bytes)
         Self.append(datasetHash, to: &bytes)
@@ -84,7 +84,7 @@ package struct TierRecord: Sendable, Hashable {
     /// Decodes a record. Returns `nil` if the bytes were written by an incompatible version of the library or by another program.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count >= Layout.tombstoneBytes, bytes[0] == Self.version else { return nil }
-        let clock = Self.number(bytes[Layout.clock])
+        let clock = ClockReading(rawValue: Self.number(bytes[Layout.clock]))
         let origin = UInt32(truncatingIfNeeded: Self.number(bytes[Layout.origin]))
         stamp = Stamp(clock: clock, origin: origin)
         if bytes.count == Layout.tombstoneBytes {
@@ -99,7 +99,7 @@ package struct TierRecord: Sendable, Hashable {
             let expiry = min(Self.number(bytes[Layout.expiry]), Self.expiryMax)
             content = .value(
                 Array(payload),
-                expiresAt: expiry == Self.noExpiry ? nil : expiry,
+                expiresAt: expiry == Self.noExpiry ? nil : WallTime(milliseconds: expiry),
                 typeFingerprint: UInt32(truncatingIfNeeded: Self.number(bytes[Layout.typeFingerprint])),
                 datasetHash: Self.number(bytes[Layout.datasetHash])
             )

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+package import PeerCacheCore
 
 /// Lets tasks wait for a condition that another part of the peer makes true, such as a new connection or a completed slot transfer.
 ///
@@ -41,21 +41,20 @@ package final class ChangeSignal: Sendable {
     }
 
     /// Waits until the condition holds. It is evaluated immediately and after each change.
-    /// - Parameter deadlineNanoseconds: The deadline, in monotonic time.
     /// - Returns: `false` if the deadline passed or the task was cancelled before the condition held.
     @discardableResult
-    package func wait(until deadlineNanoseconds: Int64 = .max, for condition: () -> Bool) async -> Bool {
+    package func wait(until deadline: MonotonicTime = .distantFuture, for condition: () -> Bool) async -> Bool {
         if condition() {
             return true
         }
-        guard ClusterClock.monotonicNanoseconds < deadlineNanoseconds else { return false }
+        guard ClusterClock.monotonicNow < deadline else { return false }
 
         let id = state.withLock { state in
             state.lastID += 1
             state.waiters[state.lastID] = Waiter(hasChanged: true)  // Covers changes made before the waiter was registered.
             return state.lastID
         }
-        let timer = startTimer(for: id, deadlineNanoseconds: deadlineNanoseconds)
+        let timer = startTimer(for: id, deadline: deadline)
         defer {
             timer?.cancel()
             state.withLock { _ = $0.waiters.removeValue(forKey: id) }
@@ -92,15 +91,15 @@ package final class ChangeSignal: Sendable {
     }
 
     /// Starts a task that expires the waiter at its deadline. Returns `nil` if the waiter has no deadline.
-    private func startTimer(for id: UInt64, deadlineNanoseconds: Int64) -> Task<Void, Never>? {
-        guard deadlineNanoseconds != .max else { return nil }
-        return Task { await self.expire(id, at: deadlineNanoseconds) }
+    private func startTimer(for id: UInt64, deadline: MonotonicTime) -> Task<Void, Never>? {
+        guard deadline != .distantFuture else { return nil }
+        return Task { await self.expire(id, at: deadline) }
     }
 
-    private func expire(_ id: UInt64, at deadlineNanoseconds: Int64) async {
-        let remaining = deadlineNanoseconds - ClusterClock.monotonicNanoseconds
+    private func expire(_ id: UInt64, at deadline: MonotonicTime) async {
+        let remaining = deadline - ClusterClock.monotonicNow
         do {
-            try await ClusterClock.sleep(for: .nanoseconds(remaining))
+            try await ClusterClock.sleep(for: remaining.duration)
         } catch {
             // The timer was cancelled, because the wait is over.
             return

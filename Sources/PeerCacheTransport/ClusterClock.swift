@@ -11,13 +11,13 @@ internal import Darwin
 
 /// Lets a test control a peer's clock.
 package struct TestClock: Sendable {
-    /// Returns the nanoseconds by which the test has advanced the clock. The value must not decrease.
-    package var advancedNanoseconds: @Sendable () -> Int64
+    /// Returns the time by which the test has advanced the clock. The value must not decrease.
+    package var advancedTime: @Sendable () -> TimeSpan
     /// Whether the clock moves only when the test advances it. This suits only a single peer, because peers compare their start times.
     package var isFrozen: Bool
 
-    package init(isFrozen: Bool, advancedNanoseconds: @escaping @Sendable () -> Int64) {
-        self.advancedNanoseconds = advancedNanoseconds
+    package init(isFrozen: Bool, advancedTime: @escaping @Sendable () -> TimeSpan) {
+        self.advancedTime = advancedTime
         self.isFrozen = isFrozen
     }
 }
@@ -26,113 +26,122 @@ package struct TestClock: Sendable {
 package final class ClusterClock: Sendable {
     private let time: Lock<ClusterTime>
     /// A copy of `time.offset` that can be read without the lock.
-    private let offset: Atomic<Int64>
-    private let wall: @Sendable () -> UInt64
-    private let suspended = Atomic<Int64>(suspendedNow)
+    private let offset: Atomic<ClockOffset>
+    private let wall: @Sendable () -> WallTime
+    private let suspended = Atomic<TimeSpan>(suspendedNow)
     private let testClock: TestClock?
 
     /// - Parameters:
-    ///   - wall: The host's wall clock, in milliseconds since 1970. It is read at startup and when another peer's clock disagrees.
-    ///   - ageMilliseconds: The peer's initial uptime, for tests.
+    ///   - wall: The host's wall clock. It is read at startup and when another peer's clock disagrees.
+    ///   - age: The peer's initial uptime, for tests.
     ///   - testClock: A test clock for entry expiry and loads. Timeouts between peers still use the system's clock.
     package init(
-        wall: @escaping @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds },
-        ageMilliseconds: Int64 = 0,
+        wall: @escaping @Sendable () -> WallTime = { ClusterClock.wallNow },
+        age: TimeSpan = .zero,
         testClock: TestClock? = nil
     ) {
         self.wall = wall
         self.testClock = testClock
-        let now = Self.adjustedNanoseconds(Self.monotonicNanoseconds, testClock)
-        let time = ClusterTime(now: now, wallMilliseconds: wall(), ageMilliseconds: ageMilliseconds)
+        let now = Self.adjust(Self.monotonicNow, testClock)
+        let time = ClusterTime(now: now, wall: wall(), age: age)
         offset = Atomic(time.offset)
         self.time = Lock(time)
     }
 
     /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
     package func now() -> Instant {
-        let now = Self.monotonicNanoseconds
-        let adjusted = Self.adjustedNanoseconds(now, testClock)
-        return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: adjusted) })
+        let now = Self.monotonicNow
+        let adjusted = Self.adjust(now, testClock)
+        return Instant(monotonic: now, reading: time.withLock { $0.reading(at: adjusted) })
     }
 
     /// Like ``now()``, but the monotonic time follows the test clock too, so that tests can trigger load timeouts.
     package func nowForLoads() -> Instant {
         var now = now()
         if let testClock {
-            now.nanoseconds &+= testClock.advancedNanoseconds()
+            now.monotonic += testClock.advancedTime()
         }
         return now
     }
 
     /// The time by which a test has advanced this clock. It is zero outside tests.
-    package var advancedNanoseconds: Int64 { testClock?.advancedNanoseconds() ?? 0 }
+    package var advancedTime: TimeSpan { testClock?.advancedTime() ?? .zero }
 
     /// Returns the monotonic time that drives ``time``, adjusted by the test clock if there is one.
-    private static func adjustedNanoseconds(_ now: Int64, _ testClock: TestClock?) -> Int64 {
+    private static func adjust(_ now: MonotonicTime, _ testClock: TestClock?) -> MonotonicTime {
         guard let testClock else { return now }
-        return testClock.isFrozen ? testClock.advancedNanoseconds() : now &+ testClock.advancedNanoseconds()
+        let base = testClock.isFrozen ? MonotonicTime.zero : now
+        return base + testClock.advancedTime()
     }
 
-    private var adjustedNanoseconds: Int64 { Self.adjustedNanoseconds(Self.monotonicNanoseconds, testClock) }
+    private var adjustedNow: MonotonicTime { Self.adjust(Self.monotonicNow, testClock) }
 
-    /// Returns the hybrid clock's reading, which consists of milliseconds since 1970 and a counter.
-    package func reading() -> UInt64 {
-        now().hlc
+    /// Returns the hybrid clock's reading.
+    package func reading() -> ClockReading {
+        now().reading
     }
 
     /// Returns the current time in the unit that the stores use.
     package func tick() -> Tick {
-        Tick(milliseconds: reading() >> 16)
+        Tick(at: reading().time)
     }
 
     /// Returns a new clock reading. It is greater than `clock` and greater than all of this peer's earlier readings.
-    package func nextReading(above clock: UInt64) -> UInt64 {
-        time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) }
+    package func nextReading(above clock: ClockReading) -> ClockReading {
+        time.withLock { $0.nextReading(above: clock, at: adjustedNow) }
     }
 
-    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. The method checks the reading
+    /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limit`. The method checks the reading
     /// itself. If it checked the time first, the thread could be paused after the check and then take a reading beyond the limit.
-    package func nextReading(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
+    package func nextReading(above clock: ClockReading, until limit: WallTime) -> ClockReading? {
         let reading = nextReading(above: clock)
-        return reading >> 16 > limitMilliseconds ? nil : reading
+        return reading.time > limit ? nil : reading
     }
 
     /// Whether a stamp is plausible, meaning that it is not too far in the future.
     package func accepts(_ stamp: Stamp) -> Bool {
-        let now = UInt64(max(0, adjustedNanoseconds / 1_000_000 &+ offset.load(ordering: .relaxed)))
-        return HybridLogicalClock.isAcceptable(stamp.clock, wallMilliseconds: now, offsetMillisecondsMax: ClusterTime.offsetMillisecondsMax)
+        let now = adjustedNow
+        let time = offset.load(ordering: .relaxed).time(at: now)
+        return HybridLogicalClock.isAcceptable(stamp.clock, at: time, offsetMax: ClusterTime.offsetMax)
     }
 
     // MARK: Other peers
 
     /// Returns the weight of this peer's clock in a disagreement with another peer. See ``ClusterTime/weight(members:at:)``.
     package func weight(members: Int) -> Int {
-        time.withLock { $0.weight(members: members, at: adjustedNanoseconds) }
+        time.withLock { $0.weight(members: members, at: adjustedNow) }
     }
 
-    /// Compares the local time with the time in another peer's hello. See ``ClusterTime/handleHello(_:_:weight:members:delay:at:wall:)``.
-    package func compare(_ peer: PeerID, _ reading: UInt64, weight: Int, members: Int, delay: UInt64) -> ClusterTime.HandshakeResult {
+    /// Compares the local time with the time in another peer's hello. See
+    /// ``ClusterTime/handleHello(from:reading:weight:members:delay:at:wall:)``.
+    package func compare(_ peer: PeerID, _ reading: ClockReading, weight: Int, members: Int, delay: TimeSpan) -> ClusterTime.HandshakeResult
+    {
         _ = detectSuspension()
         return updateTime {
-            $0.handleHello(peer, reading, weight: weight, members: members, delay: delay, at: adjustedNanoseconds, wall: wall)
+            $0.handleHello(from: peer, reading: reading, weight: weight, members: members, delay: delay, at: adjustedNow, wall: wall)
         }
     }
 
     /// Merges the clock reading of a received frame. Returns `false` if the reading is too far ahead.
-    package func merge(_ reading: UInt64) -> Bool {
+    package func merge(_ reading: ClockReading) -> Bool {
         func tryMerge() -> Bool {
-            updateTime { $0.merge(reading, at: adjustedNanoseconds) }
+            updateTime { $0.merge(reading, at: adjustedNow) }
         }
-        return tryMerge() || detectSuspension() && tryMerge()
+        if tryMerge() {
+            return true
+        }
+        // The reading may only seem to be ahead, because this host has been suspended.
+        guard detectSuspension() else { return false }
+        return tryMerge()
     }
 
     /// Adopts the cluster's time after a handshake showed that this peer's clock must be reset. See ``ClusterTime/restart(at:)``.
     package func adoptClusterTime() -> Bool {
-        updateTime { $0.restart(at: adjustedNanoseconds) }
+        updateTime { $0.restart(at: adjustedNow) }
     }
 
-    /// The total nanoseconds for which the host has been suspended, as last observed by ``detectSuspension()``.
-    package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
+    /// The total time for which the host has been suspended, as last observed by ``detectSuspension()``.
+    package var suspendedTime: TimeSpan { suspended.load(ordering: .relaxed) }
 
     /// Advances the clock by the time for which the host was suspended, because Linux stops the monotonic clock during a suspension. Called
     /// ten times a second. Returns whether the host has been suspended after the previous call.
@@ -142,11 +151,11 @@ package final class ClusterClock: Sendable {
         }
         let now = Self.suspendedNow
         let before = suspended.load(ordering: .relaxed)
-        // The two system clocks are not read at the same instant, so a small difference between them does not count as a suspension.
-        guard now &- before > 50_000_000, suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged else {
-            return false
-        }
-        updateTime { $0.addSuspendedTime(milliseconds: (now &- before) / 1_000_000) }
+        let suspension = now - before
+        guard suspension > Self.suspensionMin else { return false }
+        let isFirstToNotice = suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged
+        guard isFirstToNotice else { return false }
+        updateTime { $0.addSuspendedTime(suspension) }
         return true
     }
 
@@ -163,44 +172,56 @@ package final class ClusterClock: Sendable {
 
     // MARK: The system's clocks
 
-    private static var suspendedNow: Int64 {
+    /// The two system clocks are not read at the same instant, so a small difference between them does not count as a suspension.
+    private static let suspensionMin = TimeSpan.milliseconds(50)
+    /// The interval at which periodic work runs.
+    private static let tickInterval = TimeSpan.milliseconds(100)
+
+    private static var suspendedNow: TimeSpan {
         #if os(Linux)
-        read(CLOCK_BOOTTIME) &- read(CLOCK_MONOTONIC)
+        continuousNow - monotonicNow
         #else
-        0
+        .zero
         #endif
     }
 
-    package static var monotonicNanoseconds: Int64 { read(CLOCK_MONOTONIC) }
+    package static var monotonicNow: MonotonicTime { read(CLOCK_MONOTONIC) }
 
-    /// Like ``monotonicNanoseconds``, but keeps counting while the host is suspended. A hypervisor's suspend stops it too.
-    package static var continuousNanoseconds: Int64 {
+    /// Like ``monotonicNow``, but keeps counting while the host is suspended. A hypervisor's suspend stops it too.
+    package static var continuousNow: MonotonicTime {
         #if os(Linux)
         read(CLOCK_BOOTTIME)
         #else
-        monotonicNanoseconds
+        monotonicNow
         #endif
     }
 
     /// The CPU time of this process, in user and system mode.
-    package static var processNanoseconds: Int64 { read(CLOCK_PROCESS_CPUTIME_ID) }
+    package static var processTime: TimeSpan { readSystemClock(CLOCK_PROCESS_CPUTIME_ID) }
 
-    package static var monotonicMilliseconds: UInt64 { UInt64(max(0, monotonicNanoseconds / 1_000_000)) }
-
-    /// A much cheaper version of ``monotonicMilliseconds``. It usually lags by one kernel tick (1 to 10 ms), but can lag by more.
-    package static var coarseMilliseconds: UInt64 {
+    /// A much cheaper version of ``monotonicNow``, in whole milliseconds. It usually lags by one kernel tick (1 to 10 ms), but can lag by
+    /// more.
+    package static var coarseNow: MonotonicTime {
         #if os(Linux)
-        UInt64(max(0, read(CLOCK_MONOTONIC_COARSE) / 1_000_000))
+        read(CLOCK_MONOTONIC_COARSE).roundedDownToMilliseconds
         #else
-        monotonicMilliseconds
+        monotonicNow.roundedDownToMilliseconds
         #endif
     }
 
     /// The time until the next 100 ms boundary. All periodic work runs on these boundaries, so that an idle peer wakes less often.
-    package static var untilNextTick: Duration { .nanoseconds(100_000_000 - monotonicNanoseconds % 100_000_000) }
+    package static var untilNextTick: Duration {
+        let elapsedInTick = TimeSpan.nanoseconds(monotonicNow.nanoseconds % tickInterval.nanoseconds)
+        return (tickInterval - elapsedInTick).duration
+    }
 
-    /// The milliseconds since 1970. The wall clock can jump at any time, so do not use it for timeouts.
-    package static var wallMilliseconds: UInt64 { UInt64(max(0, read(CLOCK_REALTIME) / 1_000_000)) }
+    /// The host's wall clock. It can jump at any time, so do not use it for timeouts.
+    package static var wallNow: WallTime {
+        if let runtime = CurrentRuntime.simulated {
+            return runtime.wallNow
+        }
+        return WallTime.distantPast + readSystemClock(CLOCK_REALTIME)
+    }
 
     /// Suspends the task, on the simulated clock if there is one. Use this instead of `Task.sleep`, which tests cannot fast-forward.
     package static func sleep(for duration: Duration) async throws {
@@ -219,12 +240,18 @@ package final class ClusterClock: Sendable {
         try await ContinuousClock().sleep(until: deadline, tolerance: nil)
     }
 
-    private static func read(_ clock: clockid_t) -> Int64 {
-        if let runtime = CurrentRuntime.simulated, clock != CLOCK_PROCESS_CPUTIME_ID {
-            return clock == CLOCK_REALTIME ? runtime.wallNanoseconds : runtime.monotonicNanoseconds
+    /// Reads one of the system's monotonic clocks. A simulation has a single clock that stands for all of them.
+    private static func read(_ clock: clockid_t) -> MonotonicTime {
+        if let runtime = CurrentRuntime.simulated {
+            return runtime.monotonicNow
         }
+        return MonotonicTime(nanoseconds: readSystemClock(clock).nanoseconds)
+    }
+
+    /// Returns the time since a system clock's origin.
+    private static func readSystemClock(_ clock: clockid_t) -> TimeSpan {
         var time = timespec()
         clock_gettime(clock, &time)
-        return Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec)
+        return TimeSpan.seconds(Int64(time.tv_sec)) + .nanoseconds(Int64(time.tv_nsec))
     }
 }

@@ -1,3 +1,4 @@
+internal import PeerCacheCore
 internal import PeerCacheProtocol
 
 /// The resource limits and timeouts of one `PeerConnection`.
@@ -16,7 +17,7 @@ package struct ConnectionLimits: Sendable {
     package var goodbyeTimeout: Duration = .seconds(2)
     /// A peer that sends nothing for this long counts as unresponsive. Each request to that peer then fails after it has waited this long.
     /// The connection sends a liveness probe before half of this time has passed.
-    package var unresponsiveTimeout: Duration = .milliseconds(Int64(WireLimits.unresponsiveMilliseconds))
+    package var unresponsiveTimeout: Duration = WireLimits.unresponsiveTimeout.duration
     /// The maximum number of chunked requests being assembled at a time.
     package var assembliesMax = 256
     /// The maximum total size of the chunked values that are being assembled. It must be at least ``largeBytesMax`` + ``valueBytesMax``.

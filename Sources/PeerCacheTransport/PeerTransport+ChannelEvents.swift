@@ -43,7 +43,7 @@ extension PeerTransport {
 
     /// Whether the rate limit allows the listener to perform an X25519 agreement with a client at this IP address.
     func allowsKeyAgreement(with host: String) -> Bool {
-        admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds)
+        admission.allowsKeyAgreement(with: host, now: ClusterClock.monotonicNow)
     }
 
     /// Records that the listener is answering this hello. ``isSelfDial(_:_:)`` uses this to detect that the process has dialled itself.
@@ -116,7 +116,7 @@ extension PeerTransport {
     }
 
     /// Compares the remote peer's clock with ours. Requests a restart if we have to adopt the remote peer's time.
-    func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
+    func compareClock(_ hello: WireHello, reading: ClockReading, delay: TimeSpan) -> ClusterTime.HandshakeResult {
         let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
         if result == .mustRestart {
             clockResetsContinuation.yield()
@@ -130,8 +130,8 @@ extension PeerTransport {
         if isObserver {
             return 0
         }
-        let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds
-        let otherCount = directory.all().count { $0.lastReceivedNanoseconds > since }
+        let since = ClusterClock.monotonicNow - ClusterTime.recentContactWindow
+        let otherCount = directory.all().count { $0.lastReceivedAt > since }
         return otherCount + 1
     }
 

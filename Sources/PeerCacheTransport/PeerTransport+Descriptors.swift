@@ -7,7 +7,7 @@ internal import PeerCacheCore
 /// A connection normally has a second descriptor (``DirectSocket``), whose only purpose is to lower latency. Near the limit, the transport
 /// logs a warning, closes these extra descriptors and stops creating them.
 extension PeerTransport {
-    private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
+    private static let warningInterval = TimeSpan.seconds(60)
     /// Added to the time until the clock's next tick, so that the checks run about once a second and coincide with a tick.
     private static let descriptorCheckDelay = Duration.milliseconds(900)
 
@@ -55,10 +55,10 @@ extension PeerTransport {
     }
 
     /// Returns `true` at most once a minute, to rate-limit a warning. `lastWarnedAt` stores when that warning was last allowed.
-    func shouldWarn(lastWarnedAt: WritableKeyPath<State, Int64?>) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds
+    func shouldWarn(lastWarnedAt: WritableKeyPath<State, MonotonicTime?>) -> Bool {
+        let now = ClusterClock.monotonicNow
         return state.withLock { state in
-            if let last = state[keyPath: lastWarnedAt], now - last < Self.warningIntervalNanoseconds {
+            if let last = state[keyPath: lastWarnedAt], now - last < Self.warningInterval {
                 return false
             }
             state[keyPath: lastWarnedAt] = now

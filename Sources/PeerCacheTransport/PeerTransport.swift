@@ -57,10 +57,10 @@ package final class PeerTransport: Sendable {
         /// The hello that each pending dial has sent.
         var hellos: [ConnectionID: SentHello] = [:]
         var observerCount = 0
-        /// The time of the last warning that no more connections can be opened, in monotonic nanoseconds.
-        var shortageWarningAt: Int64?
-        /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
-        var descriptorWarningAt: Int64?
+        /// The time of the last warning that no more connections can be opened.
+        var shortageWarningAt: MonotonicTime?
+        /// When the last warning about the file descriptor limit was logged.
+        var descriptorWarningAt: MonotonicTime?
         var isNearDescriptorLimit = false
         var hasWarnedOfUnscopedPeer = false
         /// Set while the advertised address is provisional.
@@ -79,7 +79,7 @@ package final class PeerTransport: Sendable {
     /// An observer's address is never used, but the wire format requires one.
     private static let observerPlaceholderPort: UInt16 = 1
     /// How long ``stop(isLeaving:)`` lets the connections send their goodbyes before it closes the remaining channels.
-    private static let goodbyeWaitNanoseconds: Int64 = 500_000_000
+    private static let goodbyeWait = TimeSpan.milliseconds(500)
 
     let state = Lock(State())
     let admission = HandshakeAdmission()
@@ -211,7 +211,7 @@ package final class PeerTransport: Sendable {
     }
 
     private func waitForChannelsToClose() async {
-        let deadline = ClusterClock.monotonicNanoseconds + Self.goodbyeWaitNanoseconds
+        let deadline = ClusterClock.monotonicNow + Self.goodbyeWait
         // Wait in a new task, because the caller's task may be cancelled and would then return immediately.
         let waiting = Task {
             _ = await directory.changes.wait(until: deadline) {
@@ -259,8 +259,8 @@ extension PeerTransport {
             onEvent(event) { self.view }
         case .trace(let trace):
             if case .stoodStill(let duration) = trace {
-                let nanoseconds = UInt64(clamping: duration.nanosecondsSaturating)
-                countsState.withLock { $0.stalledNanoseconds += nanoseconds }
+                let stall = max(.zero, TimeSpan(duration))
+                countsState.withLock { $0.stalledTime += stall }
             }
             configuration.logger.debug("gossip", metadata: [LogKey.reason.rawValue: "\(trace)"])
         }

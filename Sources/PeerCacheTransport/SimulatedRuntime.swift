@@ -11,8 +11,8 @@ internal import Darwin
 
 /// Replaces the system's clocks and threads in a test. `Tests/Support/PeerCacheTestRuntime` implements it.
 package protocol SimulatedRuntime: AnyObject, Sendable {
-    var monotonicNanoseconds: Int64 { get }
-    var wallNanoseconds: Int64 { get }
+    var monotonicNow: MonotonicTime { get }
+    var wallNow: WallTime { get }
     func nextRandomNumber() -> UInt64
     func sleep(for duration: Duration) async throws
     /// Suspends until the simulation has run other work. The caller can then check again whether its condition holds.

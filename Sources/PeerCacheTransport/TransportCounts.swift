@@ -1,3 +1,5 @@
+package import PeerCacheCore
+
 /// A transport's counters, for metrics. They are cumulative over the transport's lifetime.
 package struct TransportCounts: Sendable, Hashable {
     package var framesRefused: UInt64 = 0
@@ -6,7 +8,7 @@ package struct TransportCounts: Sendable, Hashable {
     package var gossipSent: UInt64 = 0
     package var gossipReceived: UInt64 = 0
     /// The total time for which this process was paused.
-    package var stalledNanoseconds: UInt64 = 0
+    package var stalledTime = TimeSpan.zero
 
     package init() {}
 }

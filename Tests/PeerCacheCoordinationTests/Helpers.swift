@@ -17,6 +17,6 @@ extension CachePeer {
 }
 
 /// The simulation's virtual time since `start`.
-func elapsed(since start: Int64) -> Duration {
-    .nanoseconds(ClusterClock.monotonicNanoseconds - start)
+func elapsed(since start: MonotonicTime) -> Duration {
+    (ClusterClock.monotonicNow - start).duration
 }

@@ -6,8 +6,12 @@ import Testing
 
 /// Tests how peers keep the cluster time and resolve disagreements about it.
 @Suite(.parallel) struct ClusterTimeTests {
-    private static let second: Int64 = 1_000_000_000
-    private static let wall: UInt64 = 1_700_000_000_000
+    private static let wall = WallTime(milliseconds: 1_700_000_000_000)
+
+    /// Returns the monotonic time that is a number of seconds after the start of a test.
+    private static func second(_ count: Int) -> MonotonicTime {
+        MonotonicTime.zero + .seconds(Int64(count))
+    }
 
     /// A simulated peer.
     private struct Peer {
@@ -23,23 +27,25 @@ import Testing
         init(_ number: UInt64, ahead: Int64 = 0, members: Int = 1, hasJustStarted: Bool = false) {
             id = PeerID(high: number, low: number)
             time = ClusterTime(
-                now: 0,
-                wallMilliseconds: UInt64(Int64(ClusterTimeTests.wall) + ahead),
-                ageMilliseconds: hasJustStarted ? 0 : 3_600_000
+                now: .zero,
+                wall: ClusterTimeTests.wall + .milliseconds(ahead),
+                age: hasJustStarted ? .zero : .seconds(3_600)
             )
             self.members = members
         }
 
-        func milliseconds(at now: Int64) -> Int64 {
-            Int64(time.reading(at: now) >> 16) - Int64(ClusterTimeTests.wall) - now / 1_000_000
+        /// Returns how many milliseconds the peer's time is ahead of the correct time.
+        func milliseconds(at now: MonotonicTime) -> Int64 {
+            let correct = ClusterTimeTests.wall + (now - MonotonicTime.zero)
+            return (time.reading(at: now).time - correct).milliseconds
         }
 
         /// Processes another peer's hello, and moves this peer's time backwards if that is required.
-        mutating func handshake(_ other: Peer, at now: Int64) -> ClusterTime.HandshakeResult {
-            let wall = wall + UInt64(now / 1_000_000)
+        mutating func handshake(_ other: Peer, at now: MonotonicTime) -> ClusterTime.HandshakeResult {
+            let wall = wall + (now - MonotonicTime.zero)
             let result = time.handleHello(
-                other.id,
-                other.time.reading(at: now),
+                from: other.id,
+                reading: other.time.reading(at: now),
                 weight: other.time.weight(members: other.members, at: now),
                 members: members,
                 at: now,
@@ -54,18 +60,18 @@ import Testing
     }
 
     /// Exchanges two hellos that were sent at the same moment.
-    private static func handshake(_ one: inout Peer, _ other: inout Peer, at now: Int64) -> [ClusterTime.HandshakeResult] {
+    private static func handshake(_ one: inout Peer, _ other: inout Peer, at now: MonotonicTime) -> [ClusterTime.HandshakeResult] {
         let before = one
         return [one.handshake(other, at: now), other.handshake(before, at: now)]
     }
 
     @Test func timeAdvancesWithMonotonicClock() {
-        var time = ClusterTime(now: 0, wallMilliseconds: Self.wall)
-        #expect(time.reading(at: 0) >> 16 == Self.wall)
-        #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 90_000)
-        time.addSuspendedTime(milliseconds: 5000)
-        #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 95_000)
-        expect(time.restart(at: 0), false)
+        var time = ClusterTime(now: .zero, wall: Self.wall)
+        #expect(time.reading(at: .zero).time == Self.wall)
+        #expect(time.reading(at: Self.second(90)).time == Self.wall + .seconds(90))
+        time.addSuspendedTime(.seconds(5))
+        #expect(time.reading(at: Self.second(90)).time == Self.wall + .seconds(95))
+        expect(time.restart(at: .zero), false)
     }
 
     @Test func newcomerAdoptsTimeOfRunningPeer() {
@@ -73,9 +79,9 @@ import Testing
             for members in [1, 5] {
                 var running = Peer(1, members: members)
                 var newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
-                let results = Self.handshake(&running, &newcomer, at: Self.second)
+                let results = Self.handshake(&running, &newcomer, at: Self.second(1))
                 #expect(results == (ahead > 0 ? [.rejected, .mustRestart] : [.accepted, .accepted]))
-                #expect([running, newcomer].map { $0.milliseconds(at: Self.second) } == [0, 0], "\(ahead) ms ahead")
+                #expect([running, newcomer].map { $0.milliseconds(at: Self.second(1)) } == [0, 0], "\(ahead) ms ahead")
             }
         }
     }
@@ -83,8 +89,8 @@ import Testing
     @Test func newcomerThatIsBehindAdoptsTimeOfOtherNewcomer() {
         var one = Peer(1, hasJustStarted: true)
         var other = Peer(2, ahead: 60_000, hasJustStarted: true)
-        #expect(Self.handshake(&one, &other, at: 0) == [.accepted, .accepted])
-        #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
+        #expect(Self.handshake(&one, &other, at: .zero) == [.accepted, .accepted])
+        #expect([one, other].map { $0.milliseconds(at: .zero) } == [60_000, 60_000])
     }
 
     /// The other peers no longer count the paused peer as a member. When the paused peer resumes, it still counts all peers, so it claims
@@ -100,18 +106,18 @@ import Testing
                 if round == 8 {
                     paused.wall = Self.wall
                 } else if round == 0 {
-                    paused.wall -= 600_000
+                    paused.wall = paused.wall - .seconds(600)
                 }
                 for index in others.indices {
-                    _ = Self.handshake(&others[index], &paused, at: Int64(round) * 5 * Self.second)
+                    _ = Self.handshake(&others[index], &paused, at: Self.second(round * 5))
                 }
             }
             for other in others {
                 #expect(other.restarts == 0, "\(left) others")
-                #expect(other.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
+                #expect(other.milliseconds(at: Self.second(60)) == 0, "\(left) others")
             }
             #expect(paused.restarts == 0, "\(left) others")
-            #expect(paused.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
+            #expect(paused.milliseconds(at: Self.second(60)) == 0, "\(left) others")
         }
     }
 
@@ -129,14 +135,14 @@ import Testing
             for round in 0...20 {
                 let step = shift()
                 for index in cluster.indices {
-                    cluster[index].wall = UInt64(Int64(Self.wall) + step)
+                    cluster[index].wall = Self.wall + .milliseconds(step)
                 }
-                wrong.wall = UInt64(Int64(Self.wall) + shift())
+                wrong.wall = Self.wall + .milliseconds(shift())
                 for index in cluster.indices {
-                    _ = Self.handshake(&cluster[index], &wrong, at: Int64(round) * 5 * Self.second)
+                    _ = Self.handshake(&cluster[index], &wrong, at: Self.second(round * 5))
                 }
             }
-            let now = 100 * Self.second
+            let now = Self.second(100)
             for peer in cluster {
                 #expect(peer.restarts == 0, "replay: PEERCACHE_SEED=\(seed)")
                 #expect(abs(peer.milliseconds(at: now)) <= 10_000, "replay: PEERCACHE_SEED=\(seed)")
@@ -150,38 +156,39 @@ import Testing
         for ahead in [-60_000, 60_000] as [Int64] {
             var right = Peer(1)
             var wrong = Peer(2, ahead: ahead)
-            wrong.wall = UInt64(Int64(Self.wall) + ahead)
+            wrong.wall = Self.wall + .milliseconds(ahead)
             for round in 0...10 {
-                #expect(Self.handshake(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.rejected, .rejected])
+                #expect(Self.handshake(&right, &wrong, at: Self.second(round * 5)) == [.rejected, .rejected])
             }
             wrong.wall = Self.wall
-            _ = Self.handshake(&right, &wrong, at: 55 * Self.second)
-            #expect([right, wrong].map { $0.milliseconds(at: 55 * Self.second) } == [0, 0])
+            _ = Self.handshake(&right, &wrong, at: Self.second(55))
+            #expect([right, wrong].map { $0.milliseconds(at: Self.second(55)) } == [0, 0])
             #expect([right, wrong].map(\.restarts) == [0, ahead > 0 ? 1 : 0])
         }
     }
 
     @Test func peerThatIsSlightlyBehindCatchesUpGradually() {
-        var time = ClusterTime(now: 0, wallMilliseconds: Self.wall)
-        for second in 1...100 as ClosedRange<Int64> {
-            expect(time.merge((Self.wall + 8000 + UInt64(second) * 1000) << 16, at: second * Self.second), true)
+        var time = ClusterTime(now: .zero, wall: Self.wall)
+        for second in 1...100 {
+            let remote = ClockReading(at: Self.wall + .seconds(8 + Int64(second)))
+            expect(time.merge(remote, at: Self.second(second)), true)
         }
-        #expect(time.offset == Int64(Self.wall) + 100)
-        #expect(time.reading(at: 100 * Self.second) >> 16 == Self.wall + 108_000, "new stamps exceed the received clock")
-        expect(time.merge((Self.wall + 200_000) << 16, at: 100 * Self.second), false)
+        #expect(time.offset.time(at: .zero) == Self.wall + .milliseconds(100))
+        #expect(time.reading(at: Self.second(100)).time == Self.wall + .seconds(108), "new stamps exceed the received clock")
+        expect(time.merge(ClockReading(at: Self.wall + .seconds(200)), at: Self.second(100)), false)
     }
 
     @Test func extremeReadingsAndWeightsAreHarmless() {
-        var time = ClusterTime(now: 0, wallMilliseconds: Self.wall, ageMilliseconds: 3_600_000)
+        var time = ClusterTime(now: .zero, wall: Self.wall, age: .milliseconds(3_600_000))
         let id = PeerID(high: 1, low: 1)
-        expect(time.handleHello(id, 0, weight: 0, members: 1, at: 0, wall: { 0 }), .accepted)
-        expect(time.merge(.max, at: 0), false)
-        expect(time.handleHello(id, .max, weight: .max, members: 1, at: 0, wall: { .max }), .rejected)
-        #expect(time.reading(at: 0) >> 16 == Self.wall)
-        var newcomer = ClusterTime(now: 0, wallMilliseconds: Self.wall)
-        _ = newcomer.handleHello(id, .max, weight: .max, members: 1, at: 0, wall: { .max })
-        let reading = newcomer.nextReading(above: .max, at: Self.second)
-        #expect(reading > 0)
+        expect(time.handleHello(from: id, reading: .zero, weight: 0, members: 1, at: .zero, wall: { .distantPast }), .accepted)
+        expect(time.merge(.max, at: .zero), false)
+        expect(time.handleHello(from: id, reading: .max, weight: .max, members: 1, at: .zero, wall: { .distantFuture }), .rejected)
+        #expect(time.reading(at: .zero).time == Self.wall)
+        var newcomer = ClusterTime(now: .zero, wall: Self.wall)
+        _ = newcomer.handleHello(from: id, reading: .max, weight: .max, members: 1, at: .zero, wall: { .distantFuture })
+        let reading = newcomer.nextReading(above: .max, at: Self.second(1))
+        #expect(reading > .zero)
     }
 }
 

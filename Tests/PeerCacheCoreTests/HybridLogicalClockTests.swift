@@ -6,9 +6,9 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct HybridLogicalClockTests {
     @Test func readingsIncreaseWhenWallClockStopsOrMovesBackwards() {
         var clock = HybridLogicalClock()
-        var before = clock.tick(wallMilliseconds: 1000)
+        var before = clock.tick(at: WallTime(milliseconds: 1000))
         for wall: UInt64 in [1000, 1000, 900, 1001, 0] {
-            let next = clock.tick(wallMilliseconds: wall)
+            let next = clock.tick(at: WallTime(milliseconds: wall))
             #expect(next > before)
             before = next
         }
@@ -17,34 +17,42 @@ import PeerCacheTestTraits
     @Test func fullCounterCarriesIntoMilliseconds() {
         var clock = HybridLogicalClock()
         for _ in 0...70_000 {
-            _ = clock.tick(wallMilliseconds: 5)
+            _ = clock.tick(at: WallTime(milliseconds: 5))
         }
-        #expect(clock.last >> 16 == 6)
+        #expect(clock.last.time == WallTime(milliseconds: 6))
     }
 
     @Test func nextReadingExceedsGivenClock() {
         var clock = HybridLogicalClock()
-        let remote: UInt64 = 1400 << 16
-        let reading = clock.nextReading(above: remote, wallMilliseconds: 1000)
-        #expect(reading == remote + 1)
+        let remote = ClockReading(at: WallTime(milliseconds: 1400))
+        let reading = clock.nextReading(above: remote, at: WallTime(milliseconds: 1000))
+        #expect(reading == remote.successor)
     }
 
     @Test func mergeRejectsReadingsTooFarAhead() {
         var clock = HybridLogicalClock()
-        _ = clock.tick(wallMilliseconds: 1000)
+        _ = clock.tick(at: WallTime(milliseconds: 1000))
         let before = clock.last
-        let tooFar = clock.merge(11_001 << 16, wallMilliseconds: 1000, offsetMillisecondsMax: 10_000)
+        let tooFar = clock.merge(
+            ClockReading(at: WallTime(milliseconds: 11_001)),
+            at: WallTime(milliseconds: 1000),
+            offsetMax: .seconds(10)
+        )
         #expect(!tooFar)
         #expect(clock.last == before)
-        let allowed = clock.merge(11_000 << 16, wallMilliseconds: 1000, offsetMillisecondsMax: 10_000)
+        let allowed = clock.merge(
+            ClockReading(at: WallTime(milliseconds: 11_000)),
+            at: WallTime(milliseconds: 1000),
+            offsetMax: .seconds(10)
+        )
         #expect(allowed)
-        #expect(clock.last == 11_000 << 16)
+        #expect(clock.last == ClockReading(at: WallTime(milliseconds: 11_000)))
     }
 
     @Test func maximumValuesDoNotTrap() {
         var clock = HybridLogicalClock()
-        _ = clock.nextReading(above: .max, wallMilliseconds: .max)
-        _ = clock.tick(wallMilliseconds: .max)
+        _ = clock.nextReading(above: .max, at: .distantFuture)
+        _ = clock.tick(at: .distantFuture)
         #expect(clock.last == .max)
     }
 }

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
     }
 
     private func stamp(_ clock: UInt64) -> Stamp {
-        Stamp(clock: clock, origin: 1)
+        Stamp(clock: ClockReading(rawValue: clock), origin: 1)
     }
 
     @Test func keyIsCoveredUntilItsLastChangeIsAcknowledged() {
@@ -198,12 +198,14 @@ import PeerCacheTestTraits
 
 /// Tests the reconnection backoff and outage tracking of the connection to the tier.
 @Suite(.parallel) struct TierLinkTests {
-    private let second: Int64 = 1_000_000_000
+    private func time(seconds: Int64) -> MonotonicTime {
+        MonotonicTime.zero + .seconds(seconds)
+    }
 
     @Test func backoffGrowsAndResetsAfterRecovery() {
         var link = TierLink()
-        var now: Int64 = 0
-        var backoffs: [Int64] = []
+        var now = MonotonicTime.zero
+        var backoffs: [TimeSpan] = []
         #expect(!link.isUp)
         for _ in 0..<8 {
             let connects = [link.beginConnecting(at: now), link.beginConnecting(at: now)]
@@ -211,7 +213,7 @@ import PeerCacheTestTraits
             link.failed(at: now, jitter: 0.999)
             let start = now
             while !link.beginConnecting(at: now) {
-                now += second / 100
+                now += .milliseconds(10)
             }
             backoffs.append(now - start)
             // A brief connection does not reset the backoff.
@@ -219,15 +221,15 @@ import PeerCacheTestTraits
             #expect(link.isUp)
             #expect(link.connectingSince == nil)
             link.failed(at: now, jitter: 0)
-            now += 3 * second
+            now += .seconds(3)
         }
         #expect(backoffs == backoffs.sorted())
         #expect(backoffs[0] <= TierLink.minBackoff)
         #expect(backoffs[7] <= TierLink.maxBackoff)
-        #expect(backoffs[7] > second)
+        #expect(backoffs[7] > .seconds(1))
         _ = link.beginConnecting(at: now)
         link.connected(at: now)
-        now += 10 * second
+        now += .seconds(10)
         link.failed(at: now, jitter: 0.999)
         let connects = link.beginConnecting(at: now + TierLink.minBackoff)
         #expect(connects)
@@ -235,18 +237,18 @@ import PeerCacheTestTraits
 
     @Test func outageIsReportedForAMinuteAfterRecovery() {
         var link = TierLink()
-        _ = link.beginConnecting(at: 0)
-        link.connected(at: 0)
-        #expect(link.outage(at: 5 * second) == nil)
-        link.failed(at: 10 * second, jitter: 0)
-        #expect(link.outage(at: 500 * second) == 10 * second)
-        _ = link.beginConnecting(at: 500 * second)
-        link.connected(at: 500 * second)
+        _ = link.beginConnecting(at: .zero)
+        link.connected(at: .zero)
+        #expect(link.outage(at: time(seconds: 5)) == nil)
+        link.failed(at: time(seconds: 10), jitter: 0)
+        #expect(link.outage(at: time(seconds: 500)) == time(seconds: 10))
+        _ = link.beginConnecting(at: time(seconds: 500))
+        link.connected(at: time(seconds: 500))
         // A failure shortly after the recovery belongs to the same outage.
-        link.failed(at: 520 * second, jitter: 0)
-        _ = link.beginConnecting(at: 530 * second)
-        link.connected(at: 530 * second)
-        #expect(link.outage(at: 589 * second) == 10 * second)
-        #expect(link.outage(at: 591 * second) == nil)
+        link.failed(at: time(seconds: 520), jitter: 0)
+        _ = link.beginConnecting(at: time(seconds: 530))
+        link.connected(at: time(seconds: 530))
+        #expect(link.outage(at: time(seconds: 589)) == time(seconds: 10))
+        #expect(link.outage(at: time(seconds: 591)) == nil)
     }
 }

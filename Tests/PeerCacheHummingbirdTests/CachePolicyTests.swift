@@ -3,6 +3,7 @@ import HTTPTypes
 import Hummingbird
 import NIOCore
 import PeerCache
+import PeerCacheCore
 import Testing
 
 @testable import PeerCacheHummingbird
@@ -39,7 +40,7 @@ import PeerCacheTestTraits
         ("public", nil), ("", nil), (",,=,;", nil),
     ])
     func freshnessLifetimeFollowsCacheControl(control: String, seconds: UInt64?) throws {
-        #expect(try parsePolicy(control)?.freshMilliseconds == seconds.map { $0 * 1000 })
+        #expect(try parsePolicy(control)?.freshFor.milliseconds == seconds.map { $0 * 1000 })
     }
 
     @Test(arguments: [#"ext="a, public, b""#, #"ext="a\\", b="c, public, d""#, #"ext="a\", public, b""#, #"ext="a, no-store, b""#])
@@ -53,7 +54,7 @@ import PeerCacheTestTraits
 
     @Test func defaultTTLAppliesOnlyToCacheableResponses() throws {
         #expect(try parsePolicy(nil) == nil)
-        #expect(try parsePolicy(nil, ttl: .milliseconds(1_500))?.freshMilliseconds == 1_500)
+        #expect(try parsePolicy(nil, ttl: .milliseconds(1_500))?.freshFor.milliseconds == 1_500)
         #expect(try parsePolicy("public", ttl: .seconds(9))?.audience == .everyone)
         #expect(try parsePolicy("no-cache", ttl: .seconds(9)) == nil)
         #expect(try parsePolicy(nil, [.expires: "0"], ttl: .seconds(9)) == nil)
@@ -82,16 +83,16 @@ import PeerCacheTestTraits
     ])
     func staleWindowsFollowDirectivesUpToStaleFor(control: String, stale: UInt64, error: UInt64) throws {
         let parsed = try #require(try parsePolicy(control))
-        #expect(parsed.staleWhileRevalidateMilliseconds == stale * 1000)
-        #expect(parsed.staleIfErrorMilliseconds == error * 1000)
+        #expect(parsed.staleWhileRevalidate.milliseconds == stale * 1000)
+        #expect(parsed.staleIfError.milliseconds == error * 1000)
     }
 
     @Test func codecRoundTripsEveryEntryKind() throws {
         let policy = CachePolicy(
             audience: .withoutAuthorization,
-            freshMilliseconds: 1,
-            staleWhileRevalidateMilliseconds: 2,
-            staleIfErrorMilliseconds: 3
+            freshFor: TimeToLive(milliseconds: 1),
+            staleWhileRevalidate: TimeToLive(milliseconds: 2),
+            staleIfError: TimeToLive(milliseconds: 3)
         )
         let fields: HTTPFields = [.contentType: "text/plain", .eTag: "\"x\"", .link: "a", .link: "b"]
         let page = Page(
@@ -99,7 +100,7 @@ import PeerCacheTestTraits
             fields: fields,
             body: ByteBuffer(string: "body"),
             policy: policy,
-            generatedAt: 77,
+            generatedAt: WallTime(milliseconds: 77),
             scheme: "http x=https"
         )
         let bytes = try ValueCodec.cachedResponse.encode(.page(page))
@@ -107,7 +108,7 @@ import PeerCacheTestTraits
         #expect(decoded.response.headers == page.response.headers)
         #expect(decoded.body == page.body)
         #expect(decoded.policy == policy)
-        #expect(decoded.generatedAt == 77)
+        #expect(decoded.generatedAt == WallTime(milliseconds: 77))
         #expect(decoded.status.code == 404)
         #expect(decoded.status.reasonPhrase == "Gone away")
         // Decoding must fail if the bytes are truncated anywhere before the body.

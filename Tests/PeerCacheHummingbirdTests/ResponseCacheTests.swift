@@ -182,9 +182,9 @@ import PeerCacheTestTraits
             // so the cache must not serve a page that has such a key.
             let policy = CachePolicy(
                 audience: .everyone,
-                freshMilliseconds: 60_000,
-                staleWhileRevalidateMilliseconds: 0,
-                staleIfErrorMilliseconds: 0
+                freshFor: TimeToLive(milliseconds: 60_000),
+                staleWhileRevalidate: TimeToLive(milliseconds: 0),
+                staleIfError: TimeToLive(milliseconds: 0)
             )
             let old = Page(
                 status: .ok,

@@ -20,8 +20,8 @@ final class GossipBench {
         return record
     }
 
-    static func hours(_ count: UInt64) -> UInt64 {
-        (count * 3_600_000) << 16
+    static func hours(_ count: Int) -> TimeSpan {
+        TimeSpan.seconds(3_600) * count
     }
 
     init(
@@ -31,7 +31,7 @@ final class GossipBench {
         joined: Bool = true
     ) throws {
         machine = try GossipMachine(configuration, me: me ?? Self.record(number), seed: 1)
-        now = Instant(nanoseconds: 0, hlc: Self.hours(500_000))
+        now = Instant(monotonic: .zero, reading: ClockReading.zero.later(by: Self.hours(500_000)))
         if joined {
             _ = handle(.command(.join))
         }
@@ -90,8 +90,8 @@ final class GossipBench {
     }
 
     private func move(to later: Instant) {
-        let passed = max(0, later.nanoseconds - now.nanoseconds)
-        now = Instant(nanoseconds: now.nanoseconds + passed, hlc: now.hlc + UInt64(passed / 1_000_000) << 16)
+        let passed = max(.zero, later.monotonic - now.monotonic)
+        now = Instant(monotonic: now.monotonic + passed, reading: now.reading.later(by: passed.roundedDownToMilliseconds))
     }
 
     /// Simulates a successful inbound handshake from a peer, and returns the connection.

@@ -25,8 +25,8 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         var newcomer = GossipBench.record(7)
         var established = GossipBench.record(8)
-        newcomer.started = bench.now.hlc
-        established.started = bench.now.hlc - GossipBench.hours(1)
+        newcomer.started = bench.now.reading
+        established.started = bench.now.reading.earlier(by: GossipBench.hours(1))
         _ = bench.handle(.discovered(seeds, failed: false))
         _ = bench.accept(newcomer)
         #expect(bench.machine.isSearching)
@@ -133,7 +133,7 @@ import PeerCacheTestTraits
     @Test(arguments: [false, true]) func failedDiscoveryIsRetriedSoon(knowsNewcomer: Bool) throws {
         let bench = try GossipBench()
         var newcomer = GossipBench.record(7)
-        newcomer.started = bench.now.hlc
+        newcomer.started = bench.now.reading
         if knowsNewcomer {
             _ = bench.accept(newcomer)
         }

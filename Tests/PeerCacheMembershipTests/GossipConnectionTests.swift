@@ -135,7 +135,7 @@ import PeerCacheTestTraits
         let entry = TableSummary.Entry(id: GossipBench.id(9), incarnation: 1, status: .alive)
         func fetches(on connection: ConnectionID) -> Bool {
             let all = (first: PeerID(high: 0, low: 0), last: PeerID(high: .max, low: .max))
-            let summary = TableSummary(from: all.first, through: all.last, entries: [entry], isComplete: false, cutoff: 0)
+            let summary = TableSummary(from: all.first, through: all.last, entries: [entry], isComplete: false, cutoff: .zero)
             return bench.handle(.message(.summary(summary), from: peer.id, on: connection)).sent(to: 7).contains(.fetch([entry.id]))
         }
         let first = bench.accept(peer)
@@ -216,8 +216,8 @@ import PeerCacheTestTraits
         #expect(bench.status(11) == .suspect)
         #expect(!bench.machine.isQuiescent)
 
-        let passed = pause.nanosecondsSaturating
-        bench.now = Instant(nanoseconds: bench.now.nanoseconds + passed, hlc: bench.now.hlc + UInt64(passed / 1_000_000) << 16)
+        let passed = TimeSpan(pause)
+        bench.now = Instant(monotonic: bench.now.monotonic + passed, reading: bench.now.reading.later(by: passed.roundedDownToMilliseconds))
         let effects = bench.handle(.tick)
         #expect(effects.count < 200)
         #expect(

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
             GossipBench.record(number, incarnation: incarnation),
             status: status,
             cause: cause ?? (status == .dead ? .crashed : nil),
-            since: status.isPresent ? 0 : bench.now.hlc
+            since: status.isPresent ? .zero : bench.now.reading
         )
     }
 
@@ -35,10 +35,10 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(6))
         let before = bench.machine.snapshot().digest
-        let left = Member(GossipBench.record(7), status: .left, since: bench.now.hlc)
+        let left = Member(GossipBench.record(7), status: .left, since: bench.now.reading)
         _ = bench.handle(.message(.sync([left]), from: GossipBench.id(6), on: connection))
         #expect(bench.machine.snapshot().digest != before)
-        bench.now.hlc += GossipBench.hours(26)
+        bench.now.reading = bench.now.reading.later(by: GossipBench.hours(26))
         _ = bench.advance(by: .seconds(2), answering: [6])
         #expect(bench.status(7) == nil)
         #expect(bench.machine.snapshot().digest == before)
@@ -82,7 +82,7 @@ import PeerCacheTestTraits
                 at: one
             )
             if !status.isPresent {
-                entry.since -= random.next() % 1000
+                entry.since = ClockReading(rawValue: entry.since.rawValue - random.next() % 1000)
             }
             updates.append(entry)
         }
@@ -246,7 +246,7 @@ import PeerCacheTestTraits
             let connection = bench.accept(GossipBench.record(3))
             var duplicate = member(5, incarnation, status, at: bench)
             duplicate.record.address = GossipNetwork.address(9)
-            duplicate.record.hlc = 77
+            duplicate.record.hlc = ClockReading(rawValue: 77)
             let effects = receive(bench, [duplicate], on: connection)
             #expect(effects.events.contains(.duplicateSuspected), "\(status) \(incarnation)")
             #expect(!effects.events.contains(.duplicateIdentity), "\(status) \(incarnation)")
@@ -295,16 +295,16 @@ import PeerCacheTestTraits
     /// generate a new ID.
     @Test(arguments: [UInt64(1), 9]) func originTagConflictIsVerifiedByDialling(startedAt: UInt64) throws {
         var me = GossipBench.record(5)
-        me.hlc = 5
+        me.hlc = ClockReading(rawValue: 5)
         let bench = try GossipBench(me: me)
         var existing = MemberRecord(id: PeerID(high: 78, low: 5), address: GossipNetwork.address(77))
-        existing.hlc = startedAt
+        existing.hlc = ClockReading(rawValue: startedAt)
         let effects = receive(bench, [Member(existing, status: .alive)], on: bench.accept(GossipBench.record(3)))
         #expect(effects.dialled == [existing.address])
         #expect(!effects.events.contains(.duplicateIdentity))
         let dial = try #require(effects.dialIDs.first)
         let connected = bench.handle(.connection(dial, .established(existing)))
-        #expect(connected.events == (startedAt < me.hlc ? [.duplicateIdentity] : []))
+        #expect(connected.events == (startedAt < me.hlc.rawValue ? [.duplicateIdentity] : []))
         #expect(connected.contains(.close(dial, .protocolError)))
     }
 
@@ -330,14 +330,16 @@ import PeerCacheTestTraits
         let bench = try GossipBench(configuration: configuration)
         let connection = bench.accept(GossipBench.record(3))
         for number: UInt64 in 10..<30 {
-            bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + 1)
+            bench.now.reading = bench.now.reading.successor
             _ = receive(bench, [member(number, 1, .dead, at: bench)], on: connection)
         }
         let departed = bench.machine.snapshot().members.filter { $0.status == .dead }
         #expect(departed.map(\.record.id) == (22..<30).map { GossipBench.id($0) }, "the latest 4 per present member are retained")
         _ = receive(
             bench,
-            [member(10, 1, .dead, at: bench)].map { Member($0.record, status: .dead, cause: .crashed, since: bench.now.hlc - 19) },
+            [member(10, 1, .dead, at: bench)].map {
+                Member($0.record, status: .dead, cause: .crashed, since: ClockReading(rawValue: bench.now.reading.rawValue - 19))
+            },
             on: connection
         )
         #expect(bench.status(10) == nil, "a purged member is not added back")
@@ -416,9 +418,10 @@ import PeerCacheTestTraits
         let bench = try GossipBench(configuration: configuration)
         let connection = bench.accept(GossipBench.record(3))
         let full = UInt64(configuration.membersMax) - 2
-        bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + full)
+        bench.now.reading = ClockReading(rawValue: bench.now.reading.rawValue + full)
         let deaths = (0..<full).map { (number: UInt64) in
-            Member(GossipBench.record(10_000 + number), status: .dead, cause: .crashed, since: bench.now.hlc - number * 7 % full)
+            let since = ClockReading(rawValue: bench.now.reading.rawValue - number * 7 % full)
+            return Member(GossipBench.record(10_000 + number), status: .dead, cause: .crashed, since: since)
         }
         _ = bench.handle(.message(.sync(deaths), from: sender, on: connection))
         #expect(bench.machine.snapshot().members.count == configuration.membersMax)
@@ -436,10 +439,10 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         let death = member(7, 1, .dead, at: bench)
         _ = receive(bench, [death], on: connection)
-        bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(24))
+        bench.now.reading = bench.now.reading.later(by: GossipBench.hours(24))
         _ = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == .dead)
-        bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(1))
+        bench.now.reading = bench.now.reading.later(by: GossipBench.hours(1))
         let effects = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == nil)
         #expect(
@@ -455,6 +458,6 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == nil)
         // A departure time in the future is clamped to the current time.
         _ = receive(bench, [Member(death.record, status: .dead, cause: .silent, since: .max)], on: connection)
-        #expect(bench.machine.snapshot().member(GossipBench.id(7))?.since == bench.now.hlc)
+        #expect(bench.machine.snapshot().member(GossipBench.id(7))?.since == bench.now.reading)
     }
 }

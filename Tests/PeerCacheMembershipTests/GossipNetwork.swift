@@ -78,7 +78,7 @@ struct GossipNetwork {
     @discardableResult mutating func start(at address: PeerAddress, discovery: [PeerAddress]?) throws -> Int {
         let id = PeerID(high: random.next(), low: random.next())
         var record = MemberRecord(id: id, address: address)
-        record.hlc = hlc
+        record.hlc = ClockReading(rawValue: hlc)
         let machine = try GossipMachine(configuration, me: record, seed: random.next())
         processes.append(Process(machine: machine, id: id, address: address, discovery: discovery))
         let index = processes.count - 1
@@ -178,7 +178,7 @@ struct GossipNetwork {
     // MARK: Network
 
     private var hlc: UInt64 { (Self.wallStart + UInt64(time / 1_000_000)) << 16 }
-    private var instant: Instant { Instant(nanoseconds: time, hlc: hlc) }
+    private var instant: Instant { Instant(monotonic: MonotonicTime(nanoseconds: time), reading: ClockReading(rawValue: hlc)) }
 
     private mutating func latency() -> Int64 {
         300_000 + Int64(random.next() % 400_000)
@@ -211,9 +211,9 @@ struct GossipNetwork {
             perform(effect, by: index)
         }
         if let due = processes[index].machine.nextDeadline, due != processes[index].tickAt {
-            precondition(due.nanoseconds > time, "a deadline in the past would spin, seed \(seed)")
+            precondition(due.monotonic.nanoseconds > time, "a deadline in the past would spin, seed \(seed)")
             processes[index].tickAt = due
-            schedule(.tick(process: index, at: due.nanoseconds), at: due.nanoseconds)
+            schedule(.tick(process: index, at: due.monotonic.nanoseconds), at: due.monotonic.nanoseconds)
         }
     }
 
@@ -277,7 +277,7 @@ struct GossipNetwork {
                 handle(input, at: process)
             }
         case .tick(let process, let at):
-            if processes[process].isUp, processes[process].tickAt?.nanoseconds == at {
+            if processes[process].isUp, processes[process].tickAt?.monotonic.nanoseconds == at {
                 processes[process].tickAt = nil
                 handle(.tick, at: process)
             }

@@ -16,14 +16,14 @@ import PeerCacheTestTraits
     }
 
     private func digest(_ machine: GossipMachine, cutoff: UInt64) -> GossipMessage {
-        .digest(TableDigest(low: machine.snapshot().digest, high: 0, cutoff: cutoff))
+        .digest(TableDigest(low: machine.snapshot().digest, high: 0, cutoff: ClockReading(rawValue: cutoff)))
     }
 
     @Test func memberServesObserverWithoutKeepingState() throws {
         let bench = try GossipBench()
         _ = bench.accept(peer)
         let before = bench.machine.snapshot()
-        let question = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: 0))
+        let question = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: .zero))
         let effects = bench.handle(.observer(observer, question, on: connection))
         guard case .send(.summary(let summary), observer, connection)? = effects.first else {
             Issue.record("\(effects)")
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
     @Test func otherMessagesFromObserverAreIgnored() throws {
         let bench = try GossipBench()
         _ = bench.accept(peer)
-        let dead = Member(peer, status: .dead, cause: .crashed, since: bench.now.hlc)
+        let dead = Member(peer, status: .dead, cause: .crashed, since: bench.now.reading)
         let messages: [GossipMessage] = [
             .updates(placement: 0, [MemberUpdate(dead, withRecord: true)]), .sync([dead]),
             .accusation(Accusation(.vote, peer.id, incarnation: 1)), .ping(sequence: 1, placement: 0, updates: []),
@@ -74,7 +74,7 @@ import PeerCacheTestTraits
         let suspected = Member(GossipBench.record(6), status: .suspect)
         effects += bench.handle(.message(.sync([suspected]), from: peer.id, on: dial))
         effects += bench.advance(by: .seconds(10))
-        let dead = Member(GossipBench.record(7), status: .dead, cause: .crashed, since: bench.now.hlc)
+        let dead = Member(GossipBench.record(7), status: .dead, cause: .crashed, since: bench.now.reading)
         let synced = bench.handle(.message(.sync([dead]), from: peer.id, on: dial))
         #expect(synced.events == [.dead(GossipBench.id(7), cause: .crashed)], "an observer has no vote, so it does not verify")
         effects += synced + bench.advance(by: .seconds(10)) + bench.handle(.command(.leave)) + bench.handle(.command(.stopped))
@@ -129,7 +129,7 @@ import PeerCacheTestTraits
             through: PeerID(high: .max, low: .max),
             entries: [TableSummary.Entry(id: peer.id, incarnation: peer.incarnation, status: .alive)],
             isComplete: true,
-            cutoff: 0
+            cutoff: .zero
         )
         let answer = bench.handle(.message(.summary(list), from: peer.id, on: dial))
         #expect(
@@ -155,9 +155,9 @@ import PeerCacheTestTraits
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
         _ = bench.handle(.connection(dial, .established(peer)))
-        let dead = Member(GossipBench.record(7), status: .dead, cause: .crashed, since: 15)
+        let dead = Member(GossipBench.record(7), status: .dead, cause: .crashed, since: ClockReading(rawValue: 15))
         _ = bench.handle(.message(.sync([dead]), from: peer.id, on: dial))
-        let remote = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: cutoff))
+        let remote = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: ClockReading(rawValue: cutoff)))
         let replies = bench.handle(.message(remote, from: peer.id, on: dial))
         #expect(bench.status(7) == (cutoff > 15 ? nil : .dead))
         guard
@@ -172,6 +172,6 @@ import PeerCacheTestTraits
             Issue.record("\(replies)")
             return
         }
-        #expect(local.cutoff == cutoff)
+        #expect(local.cutoff.rawValue == cutoff)
     }
 }

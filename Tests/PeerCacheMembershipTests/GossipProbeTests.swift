@@ -186,7 +186,7 @@ import PeerCacheTestTraits
     @Test func relaysAreFoundAmongManyDepartedMembers() throws {
         let (bench, connections) = try bench([3, 7])
         let dead = (100..<400).map { (number: UInt64) in
-            MemberUpdate(Member(GossipBench.record(number), status: .dead, cause: .crashed, since: bench.now.hlc), withRecord: true)
+            MemberUpdate(Member(GossipBench.record(number), status: .dead, cause: .crashed, since: bench.now.reading), withRecord: true)
         }
         let update = GossipMessage.updates(placement: 0, dead)
         _ = bench.handle(.message(update, from: GossipBench.id(3), on: try #require(connections[3])))

@@ -146,13 +146,13 @@ import PeerCacheTestTraits
         let first = one.accept(peer)
         let second = other.accept(GossipBench.record(5))
         let known = (20..<320).map { (number: UInt64) in
-            Member(GossipBench.record(number, incarnation: UInt32(1 + number % 3)), status: number % 5 == 0 ? .left : .alive, since: 0)
+            Member(GossipBench.record(number, incarnation: UInt32(1 + number % 3)), status: number % 5 == 0 ? .left : .alive, since: .zero)
         }
         let sync = { (bench: GossipBench, from: UInt64, on: ConnectionID, members: [Member]) in
             let dated = members.map { member in
                 var member = member
                 if member.status == .left {
-                    member.since = bench.now.hlc
+                    member.since = bench.now.reading
                 }
                 return member
             }
@@ -226,7 +226,7 @@ import PeerCacheTestTraits
         #expect(bench.handle(.command(.update(metadata: nil, weight: 2_000))).traces == [.recordRefused(GossipBench.id(5), .weight)])
         var changed = GossipBench.record(7, incarnation: 2)
         changed.metadata = [9]
-        changed.hlc = 1
+        changed.hlc = ClockReading(rawValue: 1)
         let update = GossipMessage.sync([Member(changed, status: .alive)])
         #expect(bench.handle(.message(update, from: peer.id, on: connection)).events == [.updated(changed)])
     }
@@ -348,11 +348,11 @@ import PeerCacheTestTraits
     ])
     func laterOfTwoDuplicatesGivesUpItsID(hlc: UInt64, isInbound: Bool, loses: Bool) throws {
         var me = GossipBench.record(5)
-        me.hlc = 5
+        me.hlc = ClockReading(rawValue: 5)
         let bench = try GossipBench(me: me)
         var duplicate = me
         duplicate.address = GossipNetwork.address(9)
-        duplicate.hlc = hlc
+        duplicate.hlc = ClockReading(rawValue: hlc)
         var id = GossipMachine.inbound(1)
         if !isInbound {
             id = try #require(bench.handle(.discovered([duplicate.address], failed: false)).dialIDs.first)
@@ -368,7 +368,7 @@ import PeerCacheTestTraits
     @Test func deadMembersAreRetriedWithIncreasingIntervals() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        let death = Member(peer, status: .dead, cause: .silent, since: bench.now.hlc)
+        let death = Member(peer, status: .dead, cause: .silent, since: bench.now.reading)
         learn(death, bench, connection)
         func dials(during duration: Duration) -> Int {
             var count = 0
@@ -398,7 +398,7 @@ import PeerCacheTestTraits
     @Test func wronglyDeclaredMemberIsNotifiedOnContactAndReturns() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
+        learn(Member(peer, status: .dead, cause: .silent, since: bench.now.reading), bench, connection)
         var dial = try #require(bench.nextDial())
         while dial.address != peer.address {
             dial = try #require(bench.nextDial())
@@ -416,7 +416,7 @@ import PeerCacheTestTraits
     @Test func returningMemberReceivesItsDeathReport() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
+        learn(Member(peer, status: .dead, cause: .silent, since: bench.now.reading), bench, connection)
         func sendsUpdate(_ effects: [GossipMachine.Effect]) -> Bool {
             effects.claims(7).contains { $0.id == peer.id && $0.status == .dead && $0.incarnation == 1 }
         }
@@ -439,7 +439,7 @@ import PeerCacheTestTraits
     @Test func returnSeenInGossipSendsDeathReportOnOpenConnection() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
+        learn(Member(peer, status: .dead, cause: .silent, since: bench.now.reading), bench, connection)
         _ = bench.accept(peer)
         let update = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: true)
         let effects = bench.handle(.message(.updates(placement: 0, [update]), from: GossipBench.id(3), on: connection))

@@ -22,11 +22,11 @@ import Testing
 
         deinit {
             [UInt8](repeating: 1, count: 20).withUnsafeBytes {
-                _ = store.object(hash: hash, cache: 1, key: $0, nowMilliseconds: 0)
+                _ = store.object(hash: hash, cache: 1, key: $0, now: .zero)
                 store.invalidate(hash: hash, cache: 1, key: $0, upTo: .zero)
             }
             _ = store.usage
-            store.sweep(nowMilliseconds: 0, entriesMax: 10)
+            store.sweep(now: .zero, entriesMax: 10)
             calls.liveCount.add(1, ordering: .relaxed)
         }
     }
@@ -36,7 +36,7 @@ import Testing
         let near = NearFixture(entries: 100, cost: 100_000, shards: shards)
         let calls = Tracked.Count()
         var inserted = 0
-        func insert(_ key: String, stamp: UInt64, expires: UInt64 = 1000, bytes: Int = 10) {
+        func insert(_ key: String, stamp: UInt64, expires: Int64 = 1000, bytes: Int = 10) {
             let hash = NearFixture.hash(key)
             Array(key.utf8).withUnsafeBytes {
                 _ = near.store.insert(
@@ -45,9 +45,9 @@ import Testing
                     cache: 1,
                     key: $0,
                     encodedBytes: bytes,
-                    stamp: Stamp(clock: stamp, origin: 1),
-                    expires: expires,
-                    nowMilliseconds: 0
+                    stamp: Stamp(clock: ClockReading(rawValue: stamp), origin: 1),
+                    expires: MonotonicTime(milliseconds: expires),
+                    now: .zero
                 )
             }
             inserted += 1
@@ -70,7 +70,7 @@ import Testing
         for key in 0..<300 {
             insert("\(key)", stamp: 8)
         }
-        near.store.sweep(nowMilliseconds: 1000, entriesMax: 50)
+        near.store.sweep(now: MonotonicTime(milliseconds: 1000), entriesMax: 50)
         near.store.removeAll()
         #expect(calls.value == inserted)
         #expect(near.store.usage.entries == 0)
@@ -97,9 +97,9 @@ import Testing
                         case 92..<97:
                             near.invalidate(key, upTo: UInt64(step))
                         case 97:
-                            store.sweep(nowMilliseconds: 5, entriesMax: 30)
+                            store.sweep(now: MonotonicTime(milliseconds: 5), entriesMax: 30)
                         case 98:
-                            store.raiseClearWatermark(1, to: Stamp(clock: UInt64(step / 2), origin: 0))
+                            store.raiseClearWatermark(1, to: Stamp(clock: ClockReading(rawValue: UInt64(step / 2)), origin: 0))
                         default:
                             if step % 7 == 0 {
                                 store.removeAll()
@@ -180,7 +180,7 @@ import Testing
             }
         }
         #expect(hits.value > 0)
-        store.sweep(nowMilliseconds: 0, entriesMax: 1)  // This releases the objects that readers had kept alive.
+        store.sweep(now: .zero, entriesMax: 1)  // This releases the objects that readers had kept alive.
         #expect(count.value == store.usage.entries)
     }
 
@@ -195,10 +195,10 @@ import Testing
         let hash = NearFixture.hash(text)
         var found = 0
         func hit(_ bytes: UnsafeRawBufferPointer) {
-            if near.store.object(hash: hash, cache: 1, key: bytes, nowMilliseconds: 0) != nil {
+            if near.store.object(hash: hash, cache: 1, key: bytes, now: .zero) != nil {
                 found += 1
             }
-            if near.store.object(hash: hash, cache: 2, key: bytes, nowMilliseconds: 0) != nil {
+            if near.store.object(hash: hash, cache: 2, key: bytes, now: .zero) != nil {
                 found += 1
             }
         }

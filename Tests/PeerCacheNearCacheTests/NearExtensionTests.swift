@@ -6,18 +6,20 @@ import Testing
 @Suite(.parallel) struct NearExtensionTests {
     private let near = NearFixture()
 
-    private func extend(_ key: String, now: UInt64, to expiry: UInt64) -> Bool {
+    private func extend(_ key: String, now: Int64, to expiry: Int64) -> Bool {
         Array(key.utf8).withUnsafeBytes {
-            near.store.extend(hash: NearFixture.hash(key), cache: near.cache, key: $0, nowMilliseconds: now) { _ in expiry }
+            near.store.extend(hash: NearFixture.hash(key), cache: near.cache, key: $0, now: MonotonicTime(milliseconds: now)) { _ in
+                MonotonicTime(milliseconds: expiry)
+            }
         }
     }
 
     @Test func expiredEntryIsKeptAndCanBeExtendedUntilItsDeadline() {
         // There are enough entries to make the tables grow.
         for key in 0..<900 {
-            near.insert("\(key)", key, expires: 10, deadline: 100 + UInt64(key))
+            near.insert("\(key)", key, expires: 10, deadline: 100 + Int64(key))
         }
-        #expect(near.store.sweep(nowMilliseconds: 50, entriesMax: 1000) == 0)
+        #expect(near.store.sweep(now: MonotonicTime(milliseconds: 50), entriesMax: 1000) == 0)
         #expect(near.get("7", now: 50) == nil)
         #expect(!extend("7", now: 50, to: 50))
         #expect(near.get("7", now: 50) == nil)
@@ -28,7 +30,7 @@ import Testing
         #expect(near.get("7", now: 106) == 7)
         #expect(near.get("7", now: 107) == nil)
         #expect(!extend("7", now: 107, to: 1000))
-        #expect(near.store.sweep(nowMilliseconds: 107, entriesMax: 1000) == 8)
+        #expect(near.store.sweep(now: MonotonicTime(milliseconds: 107), entriesMax: 1000) == 8)
     }
 
     @Test func removeAllRejectsValuesThatWereRequestedEarlier() {

@@ -42,9 +42,9 @@ struct NearFixture {
         _ value: Int = 0,
         stamp: UInt64 = 1,
         bytes: Int = 10,
-        expires: UInt64 = .max,
-        deadline: UInt64? = nil,
-        now: UInt64 = 0,
+        expires: Int64 = .max,
+        deadline: Int64? = nil,
+        now: Int64 = 0,
         count: Tracked.Count? = nil,
         hash: UInt64? = nil,
         token: NearStore.Token? = nil,
@@ -57,19 +57,19 @@ struct NearFixture {
                 cache: cache,
                 key: $0,
                 encodedBytes: bytes,
-                stamp: Stamp(clock: stamp, origin: 1),
-                expires: expires,
-                deadline: deadline,
-                nowMilliseconds: now,
+                stamp: Stamp(clock: ClockReading(rawValue: stamp), origin: 1),
+                expires: MonotonicTime(milliseconds: expires),
+                deadline: deadline.map(MonotonicTime.init(milliseconds:)),
+                now: MonotonicTime(milliseconds: now),
                 token: token,
                 isWrite: isWrite
             )
         }
     }
 
-    func get(_ key: String, now: UInt64 = 0, hash: UInt64? = nil) -> Int? {
+    func get(_ key: String, now: Int64 = 0, hash: UInt64? = nil) -> Int? {
         let object = Array(key.utf8).withUnsafeBytes {
-            store.object(hash: hash ?? Self.hash(key), cache: cache, key: $0, nowMilliseconds: now)
+            store.object(hash: hash ?? Self.hash(key), cache: cache, key: $0, now: MonotonicTime(milliseconds: now))
         }
         return (object as? Tracked)?.value
     }
@@ -77,7 +77,12 @@ struct NearFixture {
     @discardableResult
     func invalidate(_ key: String, upTo stamp: UInt64, hash: UInt64? = nil) -> Bool {
         Array(key.utf8).withUnsafeBytes {
-            store.invalidate(hash: hash ?? Self.hash(key), cache: cache, key: $0, upTo: Stamp(clock: stamp, origin: 1))
+            store.invalidate(
+                hash: hash ?? Self.hash(key),
+                cache: cache,
+                key: $0,
+                upTo: Stamp(clock: ClockReading(rawValue: stamp), origin: 1)
+            )
         }
     }
 }

@@ -65,14 +65,14 @@ import PeerCacheTestTraits
             let stamp = now + UInt64.random(in: 0...20, using: &random)
             switch Int.random(in: 0..<100, using: &random) {
             case 0..<45:
-                let found = near.get(key, now: now)
+                let found = near.get(key, now: Int64(now))
                 let expected = model.current(key, now: now)
                 #expect(found == expected || (!isUnbounded && found == nil), "seed \(seed) step \(step)")
             case 45..<85:
                 let expires = now + UInt64.random(in: 0...400, using: &random)
                 let bytes = Int.random(in: 0...900, using: &random)
                 let expected = model.insert(key, step, stamp: stamp, expires: expires, now: now)
-                let result = near.insert(key, step, stamp: stamp, bytes: bytes, expires: expires, now: now, count: count)
+                let result = near.insert(key, step, stamp: stamp, bytes: bytes, expires: Int64(expires), now: Int64(now), count: count)
                 // A bounded store may have evicted a newer entry that the model still has. The store then accepts an older entry that the
                 // model rejects.
                 if isUnbounded {
@@ -85,9 +85,9 @@ import PeerCacheTestTraits
                 near.invalidate(key, upTo: stamp)
                 model.invalidate(key, upTo: stamp)
             case 93..<97:
-                near.store.sweep(nowMilliseconds: now, entriesMax: 50)
+                near.store.sweep(now: MonotonicTime(milliseconds: Int64(now)), entriesMax: 50)
             case 97:
-                near.store.raiseClearWatermark(1, to: Stamp(clock: now / 2, origin: 1))
+                near.store.raiseClearWatermark(1, to: Stamp(clock: ClockReading(rawValue: now / 2), origin: 1))
                 model.clearWatermark = max(model.clearWatermark, now / 2)
             case 99 where step % 5 == 0:
                 near.store.removeAll()

@@ -128,7 +128,7 @@ import PeerCacheTestTraits
         }
         near.cache = 300
         near.insert("other cache", 7)
-        near.store.raiseClearWatermark(1, to: Stamp(clock: 50, origin: 1))
+        near.store.raiseClearWatermark(1, to: Stamp(clock: ClockReading(rawValue: 50), origin: 1))
         #expect(near.get("other cache") == 7)
         near.cache = 1
         for key in 1...100 {
@@ -136,13 +136,13 @@ import PeerCacheTestTraits
         }
         #expect(near.insert("new", stamp: 50) == .superseded)
         #expect(near.insert("new", stamp: 51) == .stored)
-        near.store.raiseClearWatermark(1, to: Stamp(clock: 10, origin: 1))
+        near.store.raiseClearWatermark(1, to: Stamp(clock: ClockReading(rawValue: 10), origin: 1))
         #expect(near.insert("newer", stamp: 50) == .superseded)
-        near.store.raiseClearWatermark(.max, to: Stamp(clock: 10, origin: 1))
+        near.store.raiseClearWatermark(.max, to: Stamp(clock: ClockReading(rawValue: 10), origin: 1))
         near.cache = .max
         #expect(near.insert("of a cache that cannot be") == .superseded)
         #expect(near.get("of a cache that cannot be") == nil)
-        let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
+        let dropped = near.store.sweep(now: .zero, entriesMax: 1000)
         #expect(dropped == 50)
         #expect(near.store.usage.entries == 52)
     }
@@ -167,7 +167,7 @@ import PeerCacheTestTraits
         #expect(near.insert("in flight", token: inFlight) == .superseded)
         #expect(near.insert("in flight", 5, token: near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)) == .stored)
         #expect(near.get("in flight") == 5)
-        let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
+        let dropped = near.store.sweep(now: .zero, entriesMax: 1000)
         #expect(dropped == (0..<400).count(where: isSuspect))
         for key in 0..<400 {
             near.insert("\(key)", key + 1)
@@ -201,7 +201,7 @@ import PeerCacheTestTraits
         for (key, stamp) in [("a", 1), ("b", 2), ("c", 3), ("a key of more than twenty bytes", 2)] as [(String, UInt64)] {
             near.insert(key, stamp: stamp, hash: hash)
         }
-        #expect(near.store.invalidate(hash: hash, upTo: Stamp(clock: 3, origin: 1)) == 3)
+        #expect(near.store.invalidate(hash: hash, upTo: Stamp(clock: ClockReading(rawValue: 3), origin: 1)) == 3)
         #expect(near.get("c", hash: hash) != nil)
         #expect(near.get("a", hash: hash) == nil)
         #expect(near.get("b", hash: hash) == nil)
@@ -215,16 +215,16 @@ import PeerCacheTestTraits
         }
         var dropped = 0
         for _ in 0..<100 {
-            dropped += near.store.sweep(nowMilliseconds: 60, entriesMax: 100)
+            dropped += near.store.sweep(now: MonotonicTime(milliseconds: 60), entriesMax: 100)
         }
         #expect(dropped == 2000)
         #expect(near.store.usage.entries == 2000)
         for key in 0..<4000 {
             #expect((near.get("\(key)", now: 60) != nil) == (key % 2 == 1))
         }
-        let none = near.store.sweep(nowMilliseconds: 60, entriesMax: 0)
+        let none = near.store.sweep(now: MonotonicTime(milliseconds: 60), entriesMax: 0)
         #expect(none == 0)
-        #expect(near.store.sweep(nowMilliseconds: 100, entriesMax: .max) == 2000)
+        #expect(near.store.sweep(now: MonotonicTime(milliseconds: 100), entriesMax: .max) == 2000)
     }
 
     @Test(arguments: [1, 2, 16, 17])

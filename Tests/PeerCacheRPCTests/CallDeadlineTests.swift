@@ -118,10 +118,10 @@ import PeerCacheTestTraits
 
     @Test(arguments: ["getIfPresent", "set", "setMany", "remove", "removeMany", "invalidate", "update", "keys"])
     func waitForStartingPeerSpendsTheDeadline(call: String) async throws {
-        let firstTimeout = Lock<UInt32?>(nil)
+        let firstTimeout = Lock<TimeSpan?>(nil)
         try await withScriptedOwner { request, _, _ in
             guard request.kind != .readClock, request.cache.count > 0 else { return false }
-            firstTimeout.withLock { $0 = $0 ?? request.deadlineMilliseconds }
+            firstTimeout.withLock { $0 = $0 ?? request.timeout ?? .zero }
             return true
         } _: { peer, cache, _ in
             let lifecycle = peer.cluster.lifecycle
@@ -159,7 +159,7 @@ import PeerCacheTestTraits
                 try await ClusterClock.sleep(for: .milliseconds(400))
                 lifecycle.setJoined(true)
                 try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
-                #expect(try #require(firstTimeout.withLock { $0 }) <= 600)
+                #expect(try #require(firstTimeout.withLock { $0 }) <= .milliseconds(600))
             }
         }
     }
@@ -217,16 +217,16 @@ import PeerCacheTestTraits
 
     @Test func largeValuesGetMoreTime() async throws {
         try await withRunningPeer(testConfiguration()) { peer in
-            let now = ClusterClock.monotonicNanoseconds
-            #expect(peer.cluster.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + 3 * peer.cluster.callTimeout)
+            let now = ClusterClock.monotonicNow
+            #expect(peer.cluster.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + peer.cluster.callTimeout * 3)
         }
     }
 
     @Test func batchesOfSetManyShareOneDeadline() async throws {
-        let timeouts = Lock<[UInt32]>([])
+        let timeouts = Lock<[TimeSpan]>([])
         try await withScriptedOwner { request, connection, _ in
             guard request.kind == .writeMany else { return false }
-            timeouts.withLock { $0.append(request.deadlineMilliseconds) }
+            timeouts.withLock { $0.append(request.timeout ?? .zero) }
             let id = request.id
             Task {
                 try await ClusterClock.sleep(for: .milliseconds(700))
@@ -239,10 +239,10 @@ import PeerCacheTestTraits
             try? await cache.untyped.batchWriter.writeMany(
                 (0..<8).map { .init(key: cache.untyped.descriptor.key($0.keyBytes), value: value) },
                 ttl: nil,
-                since: ClusterClock.monotonicNanoseconds
+                since: ClusterClock.monotonicNow
             )
             try await eventually("the owner has received a request") { owner.count(of: .writeMany) > 0 }
-            #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch used 700 of the 1000 ms")
+            #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= .milliseconds(300) }, "the first batch used 700 of the 1000 ms")
         }
     }
 
@@ -278,7 +278,7 @@ import PeerCacheTestTraits
 
     /// Locks key 1, and then sleeps until the lock's deadline has been exceeded by `elapsed`.
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
-        let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
+        let deadline = ClusterClock.monotonicNow + .seconds(3)
         let locked = try await LockedKeys(
             [cache.untyped.descriptor.key(1.keyBytes)],
             of: cache.untyped,
@@ -286,7 +286,7 @@ import PeerCacheTestTraits
             valueBytesMax: nil,
             deadline: deadline
         )
-        try await ClusterClock.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
+        try await ClusterClock.sleep(for: elapsed + (deadline - ClusterClock.monotonicNow).duration)
         return try #require(locked)
     }
 
@@ -354,13 +354,13 @@ import PeerCacheTestTraits
             bytes: ByteBuffer(repeating: 0, count: 100_000),
             object: nil,
             stamp: .zero,
-            ttlMilliseconds: nil,
+            ttl: nil,
             source: .own
         )
-        let shortestTimeout = Lock(UInt32.max)
+        let shortestTimeout = Lock(TimeSpan.max)
         try await withScriptedOwner { request, connection, _ in
             if request.kind == step {
-                shortestTimeout.withLock { $0 = min($0, request.deadlineMilliseconds) }
+                shortestTimeout.withLock { $0 = min($0, request.timeout ?? .zero) }
             }
             if request.kind == .lock {
                 Self.grantLock(to: request.id, on: connection, found: large)
@@ -373,9 +373,9 @@ import PeerCacheTestTraits
                 untyped.fences.pendingRemovals.enqueue(.key(OwnedKey(untyped.descriptor.key(key), of: untyped.descriptor)))
             }
             try await eventually("a request has less time than requestTimeout") {
-                let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
+                let deadline = ClusterClock.monotonicNow + .milliseconds(500)
                 _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)
-                return shortestTimeout.withLock { $0 } <= 500
+                return shortestTimeout.withLock { $0 } <= .milliseconds(500)
             }
         }
     }

@@ -11,8 +11,8 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterClockTests {
     /// Before the peer joins, it writes to the cache and clears the cache. The stamps of those operations must not override later writes.
     @Test(arguments: [3600, -3600]) func peerWithASkewedClockJoinsAndWorks(seconds: Int64) async throws {
-        let wrong = ClusterClock(wall: { UInt64(Int64(ClusterClock.wallMilliseconds) + seconds * 1000) })
-        let first = try CachePeer(configuration: testConfiguration(), me: .random(), clock: ClusterClock(ageMilliseconds: 3_600_000))
+        let wrong = ClusterClock(wall: { ClusterClock.wallNow + .seconds(seconds) })
+        let first = try CachePeer(configuration: testConfiguration(), me: .random(), clock: ClusterClock(age: .seconds(3_600)))
         let source = DelayedDiscovery()
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
@@ -37,8 +37,8 @@ import PeerCacheTestTraits
                 try await caches[number % 2].set("k\(number)", "v\(number)")
                 try await caches[1 - number % 2].expect("k\(number)", "v\(number)")
             }
-            let ahead = Int64(second.cluster.clock.reading() >> 16) - Int64(first.cluster.clock.reading() >> 16)
-            #expect(abs(ahead) < 10_000)
+            let ahead = second.cluster.clock.reading().time - first.cluster.clock.reading().time
+            #expect(abs(ahead.milliseconds) < 10_000)
         }
     }
 

@@ -57,13 +57,13 @@ private final class SharedClock: Sendable {
         let key = TestKey(text, hash: publicHash(text), cache: cache)
         let bytes = key.bytes
         let now = StoreFixture.now
-        let stamp = Stamp(clock: clock.last.wrappingAdd(1, ordering: .relaxed).newValue, origin: origin)
+        let stamp = Stamp(clock: ClockReading(rawValue: clock.last.wrappingAdd(1, ordering: .relaxed).newValue), origin: origin)
         switch Int.random(in: 0..<100, using: &random) {
         case 0..<40:
             let fill = UInt8.random(in: 0...255, using: &random)
             let value = [UInt8](repeating: fill, count: Int.random(in: 0..<20_000, using: &random))
             _ = store.set(key.id, bytes, value: value, ttl: .seconds(60), now: now) {
-                max(stamp, Stamp(clock: $0.clock + 1, origin: origin))
+                max(stamp, Stamp(clock: $0.clock.successor, origin: origin))
             }
         case 40..<80:
             let isIntact = store.withValue(key.id, bytes, now: now) { info, value in
@@ -75,7 +75,7 @@ private final class SharedClock: Sendable {
         case 80..<89:
             _ = store.applyTombstone(key.id, bytes, stamp: stamp, keep: Tick(now.value &+ 100), now: now)
         case 90:
-            store.raiseClearWatermark(cache, to: Stamp(clock: stamp.clock &- 5000, origin: 0))
+            store.raiseClearWatermark(cache, to: Stamp(clock: ClockReading(rawValue: stamp.clock.rawValue &- 5000), origin: 0))
         case 89:
             try? store.setQuota(cache, Bool.random(using: &random) ? nil : 1)
         case 91:

@@ -22,7 +22,7 @@ import Testing
             // Concentrate most of the keys in a few buckets.
             let spread = UInt64.random(in: 0...3, using: &random) == 0 ? UInt64.max : 0x001F_FFFF_FFFF_FFFF
             let id = KeyID(hash: .random(in: 0...spread, using: &random), cache: caches[number % 5 == 0 ? 1 : 0])
-            let stamp = Stamp(clock: 1_000 << 22 + number, origin: 1)
+            let stamp = Stamp(clock: ClockReading(rawValue: 1_000 << 22 + number), origin: 1)
             withUnsafeBytes(of: number) { key in
                 let result =
                     switch number % 5 {

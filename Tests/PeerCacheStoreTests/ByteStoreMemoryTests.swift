@@ -150,8 +150,8 @@ import Testing
         for milliseconds in [1_700_000_000_000, 1_790_000_000_000, 1_924_145_348_500] as [UInt64] {
             let fixture = try Fixture()
             let key = fixture.key("a")
-            let now = Tick(milliseconds: milliseconds)
-            fixture.apply(key, Stamp(clock: milliseconds << 16, origin: 1), ttl: .seconds(60), now: now)
+            let now = Tick(at: WallTime(milliseconds: milliseconds))
+            fixture.apply(key, Stamp(clock: ClockReading(at: WallTime(milliseconds: milliseconds)), origin: 1), ttl: .seconds(60), now: now)
             #expect(fixture.read(key, now: now) != nil)
             #expect(fixture.store.expire(now: Tick(now.value &+ 900), entriesMax: .max) == 0)
             #expect(fixture.store.expire(now: Tick(now.value &+ 1000), entriesMax: .max) == 1)

@@ -44,7 +44,7 @@ import Testing
                 key.id,
                 key.bytes,
                 value: value,
-                stamp: Stamp(clock: stamp, origin: 1),
+                stamp: Stamp(clock: ClockReading(rawValue: stamp), origin: 1),
                 ttl: nil,
                 kind: kind,
                 now: StoreFixture.now

@@ -62,7 +62,7 @@ import Testing
         for step in 1...steps {
             let key = keys[Int.random(in: 0..<64, using: &random)]
             let value = [UInt8](repeating: UInt8(truncatingIfNeeded: step), count: Int.random(in: 1...bytesMax, using: &random))
-            let stamp = Stamp(clock: StoreFixture.milliseconds << 16 + UInt64(step), origin: UInt32(worker))
+            let stamp = Stamp(clock: ClockReading(rawValue: StoreFixture.milliseconds << 16 + UInt64(step)), origin: UInt32(worker))
             _ = store.apply(
                 key.id,
                 key.bytes,
@@ -114,7 +114,7 @@ import Testing
     private static func isUniform(_ bytes: UnsafeRawBufferPointer, _ info: EntryInfo) -> Bool {
         guard bytes.count == info.valueBytes, let first = bytes.first else { return false }
         // The bytes of a value are derived from its stamp, so the two must match.
-        return first == UInt8(truncatingIfNeeded: info.stamp.clock) && bytes.allSatisfy { $0 == first }
+        return first == UInt8(truncatingIfNeeded: info.stamp.clock.rawValue) && bytes.allSatisfy { $0 == first }
     }
 
     /// An entry that exists for the whole iteration is seen exactly once, even while another thread splits and shrinks index blocks.

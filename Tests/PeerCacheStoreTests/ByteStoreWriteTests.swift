@@ -128,9 +128,9 @@ import PeerCacheTestTraits
     func extremeTTLsAndStampsDoNotTrap(ttl: Duration) throws {
         let fixture = try Fixture()
         for (number, clock) in [0, 1, 1 << 16, 63 << 16, Fixture.milliseconds << 16, 1 << 63, UInt64.max].enumerated() {
-            for now in [Fixture.now, Tick(0), Tick(.max), Tick(Tick.horizon)] {
+            for now in [Fixture.now, Tick(0), Tick(.max), Tick(Tick.horizon.ticks)] {
                 let key = fixture.key("\(number) \(now)")
-                let result = fixture.apply(key, Stamp(clock: clock, origin: 1), ttl: ttl, now: now)
+                let result = fixture.apply(key, Stamp(clock: ClockReading(rawValue: clock), origin: 1), ttl: ttl, now: now)
                 #expect(result == .stored || result == .discarded)
                 #expect(ttl > .zero || result == .discarded)
                 #expect((result == .stored) == (fixture.read(key, now: now) != nil))
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
         let key = fixture.key("a")
         for (ttl, ticks) in [(63, nil), (64, 1), (127, 1), (128, 2), (64_000, 1000)] as [(Int, UInt32?)] {
             let start = Fixture.milliseconds / 64 * 64
-            let stamp = Stamp(clock: start << 16 | UInt64(ttl), origin: UInt32(ttl))
+            let stamp = Stamp(clock: ClockReading(rawValue: start << 16 | UInt64(ttl)), origin: UInt32(ttl))
             fixture.store.release(fixture.slot)
             fixture.store.adopt(fixture.slot)
             let result = fixture.apply(key, stamp, ttl: .milliseconds(ttl))

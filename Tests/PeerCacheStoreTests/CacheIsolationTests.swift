@@ -32,7 +32,7 @@ import Testing
             let key = key(number, in: cache)
             let value = [UInt8](repeating: 1, count: bytes)
             let stamp = StoreFixture.stamp(milliseconds)
-            let now = Tick(milliseconds: stamp.milliseconds)
+            let now = Tick(at: stamp.time)
             return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now)
         }
 

@@ -88,13 +88,15 @@ import Testing
     }
 
     @Test func expiryIsRecorded() throws {
-        try expectDrop(.expired) { fixture, _ in _ = fixture.store.expire(now: StoreFixture.now.later(by: 2_000), entriesMax: .max) }
+        try expectDrop(.expired) { fixture, _ in
+            _ = fixture.store.expire(now: StoreFixture.now.later(by: TickSpan(ticks: 2_000)), entriesMax: .max)
+        }
     }
 
     @Test func removalIsNotCountedAgainWhenItsTombstoneExpires() throws {
         try expectDrop(.removed) { fixture, key in
             fixture.applyTombstone(key, StoreFixture.stamp(2))
-            _ = fixture.store.expire(now: StoreFixture.now.later(by: 2_000), entriesMax: .max)
+            _ = fixture.store.expire(now: StoreFixture.now.later(by: TickSpan(ticks: 2_000)), entriesMax: .max)
         }
     }
 }

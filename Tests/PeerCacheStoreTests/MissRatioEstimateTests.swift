@@ -34,7 +34,7 @@ import PeerCacheTestTraits
         var delta = MissRatioEstimate()
         for (number, request) in requests.enumerated() {
             let milliseconds = StoreFixture.milliseconds + UInt64(number / 64)
-            let now = Tick(milliseconds: milliseconds)
+            let now = Tick(at: WallTime(milliseconds: milliseconds))
             if number.isMultiple(of: 10_000) {
                 _ = store.missRatioEstimate(store.memory)
             }
@@ -44,7 +44,7 @@ import PeerCacheTestTraits
                     hits += 1
                     return
                 }
-                let stamp = Stamp(clock: milliseconds << 16 | UInt64(number & 0xFFFF), origin: 1)
+                let stamp = Stamp(clock: ClockReading(rawValue: milliseconds << 16 | UInt64(number & 0xFFFF)), origin: 1)
                 value.withUnsafeBytes {
                     let value = UnsafeRawBufferPointer(rebasing: $0[..<request.bytes])
                     _ = store.apply(id, key.bytes, value: value.bytes, stamp: stamp, ttl: nil, kind: .fill, now: now)
@@ -92,7 +92,7 @@ import PeerCacheTestTraits
         for round in 0..<4 {
             for key in 0..<UInt32(16_000) {
                 let milliseconds = StoreFixture.milliseconds + UInt64(round * 20_000)
-                let now = Tick(milliseconds: milliseconds)
+                let now = Tick(at: WallTime(milliseconds: milliseconds))
                 withUnsafeBytes(of: key) { key in
                     let id = KeyID(hash: publicHash(key, seed: 3), cache: cache)
                     if store.visit(id, key.bytes, now: now, { _, _ in }) {
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
                         id,
                         Array(key),
                         value: value,
-                        stamp: Stamp(clock: milliseconds << 16, origin: 1),
+                        stamp: Stamp(clock: ClockReading(at: WallTime(milliseconds: milliseconds)), origin: 1),
                         ttl: .seconds(10),
                         kind: .fill,
                         now: now
@@ -121,14 +121,14 @@ import PeerCacheTestTraits
         store.adoptAllSlots()
         try store.setQuota(cache, 1 << 20)
         let value = [UInt8](repeating: 1, count: 500)
-        let now = Tick(milliseconds: StoreFixture.milliseconds)
+        let now = Tick(at: WallTime(milliseconds: StoreFixture.milliseconds))
         for number in 0..<UInt32(100_000) {
             withUnsafeBytes(of: number % 20_000) { key in
                 let id = KeyID(hash: publicHash(key, seed: 3), cache: cache)
                 if store.visit(id, key.bytes, now: now, { _, _ in }) {
                     return
                 }
-                let stamp = Stamp(clock: (StoreFixture.milliseconds + UInt64(number)) << 16, origin: 1)
+                let stamp = Stamp(clock: ClockReading(rawValue: (StoreFixture.milliseconds + UInt64(number)) << 16), origin: 1)
                 _ = store.apply(id, Array(key), value: value, stamp: stamp, ttl: nil, kind: .fill, now: now)
             }
         }

@@ -29,7 +29,7 @@ import Testing
                 writes += 1
                 let key = TestKey("\(writes)", hash: publicHash("\(writes)"), cache: cache)
                 let stamp = StoreFixture.stamp(writes * 10)
-                let now = Tick(milliseconds: stamp.milliseconds)
+                let now = Tick(at: stamp.time)
                 if store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now) == .stored {
                     stored += 1
                 }

@@ -16,7 +16,7 @@ import PeerCacheTestTraits
         let cache: CacheIndex
         var milliseconds = StoreFixture.milliseconds
         var writes: UInt64 = 0
-        var now: Tick { Tick(milliseconds: milliseconds) }
+        var now: Tick { Tick(at: WallTime(milliseconds: milliseconds)) }
 
         init() throws {
             store = try ByteStore(limit: 10 << 20 + RemovalCauseTests.count * 200, shards: nil)
@@ -35,7 +35,7 @@ import PeerCacheTestTraits
             if writes.isMultiple(of: 100) {
                 milliseconds += 1
             }
-            return Stamp(clock: milliseconds << 16 | writes & 0xFFFF, origin: 1)
+            return Stamp(clock: ClockReading(rawValue: milliseconds << 16 | writes & 0xFFFF), origin: 1)
         }
 
         func put(_ kind: String, _ numbers: Range<Int>, ttl: Duration? = nil, tags: ValueTags = .empty) {
@@ -113,7 +113,13 @@ import PeerCacheTestTraits
         for number in 0..<Self.count {
             let stamp = subject.stamp()
             subject.with("removed", number) {
-                _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: 10_000), now: subject.now)
+                _ = subject.store.applyTombstone(
+                    $0,
+                    $1,
+                    stamp: stamp,
+                    keep: subject.now.later(by: TickSpan(ticks: 10_000)),
+                    now: subject.now
+                )
             }
         }
         subject.runMaintenance()  // This collects most of the tombstones, because they exceed their share of the limit.
@@ -127,7 +133,10 @@ import PeerCacheTestTraits
         let tag = HashedTag(rawValue: 77)
         subject.put("tagged", 0..<Self.count, tags: ValueTags([tag]))
         subject.milliseconds += 1
-        subject.store.removeTags([TagRemovalRecord(tag: tag, clock: subject.milliseconds << 16)], in: subject.cache)
+        subject.store.removeTags(
+            [TagRemovalRecord(tag: tag, clock: ClockReading(at: WallTime(milliseconds: subject.milliseconds)))],
+            in: subject.cache
+        )
         #expect(subject.misses("tagged", .tagged) == (Self.count, 1))
         // The removed values are dropped one by one as new values need the room.
         subject.put("others", 0..<Self.count)
@@ -161,7 +170,7 @@ import PeerCacheTestTraits
         #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.cause == .expired)
         let stamp = subject.stamp()
         subject.with("key", 0) {
-            _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: 100), now: subject.now)
+            _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: TickSpan(ticks: 100)), now: subject.now)
         }
         #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.stamp == stamp)
         subject.put("key", 0..<1)
@@ -182,13 +191,13 @@ import PeerCacheTestTraits
                 key.id,
                 key.bytes,
                 value: value,
-                stamp: Stamp(clock: milliseconds << 16, origin: 1),
+                stamp: Stamp(clock: ClockReading(at: WallTime(milliseconds: milliseconds)), origin: 1),
                 ttl: .seconds(1),
                 kind: .fill,
-                now: Tick(milliseconds: milliseconds)
+                now: Tick(at: WallTime(milliseconds: milliseconds))
             )
             milliseconds += 5000
-            let now = Tick(milliseconds: milliseconds)
+            let now = Tick(at: WallTime(milliseconds: milliseconds))
             _ = store.expire(now: now, entriesMax: .max)
             let found = store.past(key.id, key.bytes, now: now)
             let past = try #require(found)

@@ -51,7 +51,7 @@ import Testing
         fixture.store.storedInfoWithVersion(key.id, key.bytes).map { info in
             Write(
                 version: info.sourceVersion,
-                stamp: Int(info.stamp.milliseconds - StoreFixture.milliseconds),
+                stamp: Int(info.stamp.time.milliseconds - StoreFixture.milliseconds),
                 isRemoval: info.isTombstone
             )
         }

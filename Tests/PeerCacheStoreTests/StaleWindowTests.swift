@@ -13,7 +13,7 @@ import Testing
 
     private func fixture(limit: Int = 64 << 20) throws -> Fixture {
         let fixture = try Fixture(limit: limit)
-        fixture.store.setStaleWindow(fixture.cache, ticks: Self.ticks)
+        fixture.store.setStaleWindow(fixture.cache, to: TickSpan(ticks: Self.ticks))
         return fixture
     }
 
@@ -26,12 +26,15 @@ import Testing
         let fixture = try fixture()
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(0), ttl: .milliseconds(640))
-        let end = Fixture.now.later(by: 10)
-        #expect(fixture.storedInfo(key)?.withoutStaleWindow(Self.ticks).expiry == end)
+        let end = Fixture.now.later(by: TickSpan(ticks: 10))
+        #expect(fixture.storedInfo(key)?.withoutStaleWindow(TickSpan(ticks: Self.ticks)).expiry == end)
         // To read only fresh values, a caller adds the stale window to the current time.
-        #expect(fixture.read(key, now: end.earlier(by: 1).later(by: Self.ticks)) != nil)
-        #expect(fixture.read(key, now: end.later(by: Self.ticks)) == nil)
-        #expect(fixture.read(key, now: end.later(by: Self.ticks - 1)) != nil, "the entry has expired but is still readable")
+        #expect(fixture.read(key, now: end.earlier(by: TickSpan(ticks: 1)).later(by: TickSpan(ticks: Self.ticks))) != nil)
+        #expect(fixture.read(key, now: end.later(by: TickSpan(ticks: Self.ticks))) == nil)
+        #expect(
+            fixture.read(key, now: end.later(by: TickSpan(ticks: Self.ticks - 1))) != nil,
+            "the entry has expired but is still readable"
+        )
         #expect(fixture.apply(key, Fixture.stamp(1), ttl: .zero) == .stored, "an entry that expires immediately is stored")
         #expect(fixture.apply(key, Fixture.stamp(2), ttl: nil) == .stored)
         #expect(fixture.storedInfo(key)?.expiry == nil)
@@ -86,7 +89,7 @@ import Testing
         #expect(info.isAbsence)
         #expect(info.isTombstone)
         #expect(info.valueBytes == 0)
-        #expect(info.expiry == Fixture.now.later(by: 60_005 / 64))
+        #expect(info.expiry == Fixture.now.later(by: TickSpan(ticks: 60_005 / 64)))
         #expect(fixture.apply(key, Fixture.stamp(4)) == .superseded)
         #expect(fixture.read(key) == nil)
         #expect(fixture.apply(key, Fixture.stamp(6)) == .stored)
@@ -137,7 +140,7 @@ import Testing
         let key = fixture.key("a")
         let bytes = key.bytes
         fixture.store.setVersioned(fixture.cache)
-        let keep = Fixture.now.later(by: 1_000)
+        let keep = Fixture.now.later(by: TickSpan(ticks: 1_000))
         #expect(
             fixture.store.applyTombstone(key.id, bytes, version: 9, stamp: Fixture.stamp(1), keep: keep, now: Fixture.now)
                 == .stored

@@ -103,7 +103,7 @@ struct StoreModel {
             if let ttl {
                 // The TTLs in these tests are whole milliseconds, and end within four years of `now`.
                 let milliseconds = Int64(ttl.components.seconds) * 1000 + ttl.components.attoseconds / 1_000_000_000_000_000
-                let expiry = Tick(milliseconds: UInt64(max(0, Int64(stamp.milliseconds) + milliseconds)))
+                let expiry = Tick(at: WallTime(milliseconds: UInt64(max(0, Int64(stamp.time.milliseconds) + milliseconds))))
                 info.expiry = expiry
                 isDead = isDead || ttl <= .zero || now.isAtOrAfter(expiry)
             }

@@ -98,7 +98,7 @@ private struct ModelRun {
         }
     }
 
-    private var now: Tick { Tick(milliseconds: milliseconds) }
+    private var now: Tick { Tick(at: WallTime(milliseconds: milliseconds)) }
 
     mutating func perform(_ count: Int) {
         for _ in 0..<count {
@@ -160,12 +160,12 @@ private struct ModelRun {
         case 993 where !isExact:
             return changeQuota()
         case 993..<997:
-            let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: 7)
+            let stamp = Stamp(clock: ClockReading(rawValue: clock &- UInt64(pick(1 << 30))), origin: 7)
             store.raiseWatermark(of: key.id.bucket, to: stamp)
             model.raiseWatermark(key.id.bucket, stamp)
             return agree(store.watermark(of: key.id.bucket), model.watermark(key.id.bucket), "floor")
         default:
-            let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: UInt32(pick(3)))
+            let stamp = Stamp(clock: ClockReading(rawValue: clock &- UInt64(pick(1 << 30))), origin: UInt32(pick(3)))
             store.raiseClearWatermark(key.id.cache, to: stamp)
             model.clearWatermarks[key.id.cache] = max(stamp, model.clearWatermarks[key.id.cache] ?? .zero)
             // Without exact LRU, the model assumes that every missing key was evicted. Sweep now, so that the model does not later mistake
@@ -200,9 +200,9 @@ private struct ModelRun {
         case 0:
             model.knownStamp(key)
         case 1..<5:
-            Stamp(clock: clock &- UInt64(pick(1 << 28)), origin: UInt32(pick(3)))
+            Stamp(clock: ClockReading(rawValue: clock &- UInt64(pick(1 << 28))), origin: UInt32(pick(3)))
         default:
-            Stamp(clock: nextClock(), origin: UInt32(pick(3)))
+            Stamp(clock: ClockReading(rawValue: nextClock()), origin: UInt32(pick(3)))
         }
     }
 
@@ -213,7 +213,7 @@ private struct ModelRun {
         let next = nextClock()
         let makeStamp: (Stamp) -> Stamp = {
             knownStamp = $0
-            return Stamp(clock: max(next, $0.clock + 1), origin: 9)
+            return Stamp(clock: max(ClockReading(rawValue: next), $0.clock.successor), origin: 9)
         }
         var result: WriteResult
         var final = stamp ?? .zero
@@ -231,7 +231,7 @@ private struct ModelRun {
         case (.tombstone(let keep), nil):
             (result, final) = store.remove(key.id, bytes, keep: keep, now: now, makeStamp: makeStamp)
         }
-        clock = max(clock, final.clock)
+        clock = max(clock, final.clock.rawValue)
         let evictions = evictions(since: before, sparing: key)
         let expected = model.write(key, final, content, isNewStamp: stamp == nil, evictions: evictions, now: now)
         if stamp == nil, result != .notReplica, knownStamp == nil {

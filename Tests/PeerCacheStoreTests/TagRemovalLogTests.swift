@@ -165,7 +165,7 @@ import Testing
         func decode(_ bytes: [UInt8]) -> WireTagRemovals? {
             bytes.withUnsafeBytes { try? WireTagRemovals($0) }
         }
-        let record = TagRemovalRecord(tag: tag(1), clock: 5)
+        let record = TagRemovalRecord(tag: tag(1), clock: ClockReading(rawValue: 5))
         let valid = WireTagRemovals(records: [record], recipients: [7])
         #expect(decode(valid.bytes) == valid)
         #expect(decode(WireTagRemovals(records: Array(repeating: record, count: WireTagRemovals.countMax + 1)).bytes) == nil)

@@ -162,10 +162,10 @@ import PeerCacheTestTraits
     @Test func isolationLogListsUnreachableMembers() {
         let log = RecordedLog()
         let me = PeerID(high: 0, low: 1)
-        let now = ClusterClock.wallMilliseconds
-        func member(_ number: UInt16, _ status: MemberStatus, secondsAgo: UInt64 = 0) -> Member {
+        let now = ClusterClock.wallNow
+        func member(_ number: UInt16, _ status: MemberStatus, secondsAgo: Int64 = 0) -> Member {
             let record = MemberRecord(id: PeerID(high: 0, low: UInt64(number)), address: PeerAddress(host: "10.0.0.\(number)", port: 7600))
-            return Member(record, status: status, since: secondsAgo == 0 ? 0 : (now - secondsAgo * 1000) << 16)
+            return Member(record, status: status, since: secondsAgo == 0 ? .zero : ClockReading(at: now - .seconds(secondsAgo)))
         }
         var former = member(6, .dead, secondsAgo: 20)
         former.record.address = member(1, .alive).record.address

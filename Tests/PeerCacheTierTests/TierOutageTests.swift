@@ -95,8 +95,8 @@ import PeerCacheTestTraits
     /// An earlier cluster's clock ran ahead, so its stamps are higher than the current ones.
     @Test func stampsFromTheFutureDoNotWin() async throws {
         let names = TierKeyFormat(cluster: "test", cache: "c")
-        let ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
-        func entry(_ key: [UInt8], _ clock: UInt64, _ content: TierRecord.Content) -> TierEntry {
+        let ahead = ClockReading(at: ClusterClock.wallNow + .seconds(3_600))
+        func entry(_ key: [UInt8], _ clock: ClockReading, _ content: TierRecord.Content) -> TierEntry {
             TierEntry(key: key, value: TierRecord(Stamp(clock: clock, origin: 1), content).bytes, lifetime: nil)
         }
         let old = TierRecord.Content.value(
@@ -105,7 +105,7 @@ import PeerCacheTestTraits
             typeFingerprint: 0,
             datasetHash: TierRecord.fingerprint("first")
         )
-        _ = try await store.write([entry(names.watermarkKey, 1, .watermark(datasetID: "first"))])
+        _ = try await store.write([entry(names.watermarkKey, ClockReading(rawValue: 1), .watermark(datasetID: "first"))])
         _ = try await store.write((1...3).map { entry(names.entry($0.keyBytes), ahead, old) })
         try await withPeers(1) { peers, caches in
             try await caches[0].expect(1, "old")

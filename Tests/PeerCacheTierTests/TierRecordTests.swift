@@ -8,13 +8,13 @@ import PeerCacheTestTraits
 
 @Suite(.parallel) struct TierRecordTests {
     private static let records = [
-        TierRecord(Stamp(clock: 0x0102_0304_0506_0708, origin: 0x090A_0B0C), .removal),
+        TierRecord(Stamp(clock: ClockReading(rawValue: 0x0102_0304_0506_0708), origin: 0x090A_0B0C), .removal),
         TierRecord(Stamp(clock: .max, origin: .max), .value([], expiresAt: nil, typeFingerprint: 0, datasetHash: 0)),
         TierRecord(
-            Stamp(clock: 1, origin: 2),
-            .value([1, 2, 3], expiresAt: 1_700_000_000_000, typeFingerprint: 0xFFEE_DDCC, datasetHash: 0x0102)
+            Stamp(clock: ClockReading(rawValue: 1), origin: 2),
+            .value([1, 2, 3], expiresAt: WallTime(milliseconds: 1_700_000_000_000), typeFingerprint: 0xFFEE_DDCC, datasetHash: 0x0102)
         ),
-        TierRecord(Stamp(clock: 1, origin: 2), .watermark(datasetID: "a state")),
+        TierRecord(Stamp(clock: ClockReading(rawValue: 1), origin: 2), .watermark(datasetID: "a state")),
     ]
 
     @Test(arguments: records) func recordsRoundTrip(record: TierRecord) {
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
             read += 1
             #expect(bytes[0] == 1)
             if case .value(_, let end?, _, _) = record.content {
-                #expect(end <= 1 << 48)
+                #expect(end.milliseconds <= 1 << 48)
             }
         }
         #expect(read > 1000)

@@ -35,9 +35,9 @@ import PeerCacheTestTraits
 
     @Test func waitReturnsFalseAtDeadline() async {
         let changes = ChangeSignal()
-        #expect(await changes.wait(until: ClusterClock.monotonicNanoseconds + 1_000_000) { false } == false)
-        #expect(await changes.wait(until: 0) { false } == false, "the deadline has passed")
-        #expect(await changes.wait(until: 0) { true })
+        #expect(await changes.wait(until: ClusterClock.monotonicNow + .milliseconds(1)) { false } == false)
+        #expect(await changes.wait(until: .zero) { false } == false, "the deadline has passed")
+        #expect(await changes.wait(until: .zero) { true })
     }
 
     @Test func waitReturnsFalseWhenCancelled() async {

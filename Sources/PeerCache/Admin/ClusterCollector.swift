@@ -10,12 +10,12 @@ internal import Foundation
 /// Collects the status of all members for the admin page. All viewers share one result, which is refreshed at most once per second.
 final class ClusterCollector: Sendable {
     private struct State {
-        var latest: (status: ClusterStatus, nanoseconds: Int64)?
+        var latest: (status: ClusterStatus, collectedAt: MonotonicTime)?
         var waiting: [CheckedContinuation<ClusterStatus, Never>] = []
     }
 
     private let state = Lock(State())
-    private static let refreshNanoseconds: Int64 = 1_000_000_000
+    private static let refreshInterval = TimeSpan.seconds(1)
     private static let requestTimeout = RequestTimeout(.milliseconds(800))
     /// The maximum number of concurrent status requests. It bounds memory, because each response can be up to 256 KiB.
     private static let concurrentRequestsMax = 64
@@ -32,9 +32,9 @@ final class ClusterCollector: Sendable {
     /// - Parameter local: Returns the status of this peer.
     func status(local: @escaping @Sendable () -> PeerStatus) async -> ClusterStatus {
         await withCheckedContinuation { continuation in
-            let now = ClusterClock.monotonicNanoseconds
+            let now = ClusterClock.monotonicNow
             let (fresh, isFirstWaiter): (ClusterStatus?, Bool) = state.withLock { state in
-                if let latest = state.latest, now - latest.nanoseconds < Self.refreshNanoseconds {
+                if let latest = state.latest, now - latest.collectedAt < Self.refreshInterval {
                     return (latest.status, false)
                 }
                 state.waiting.append(continuation)
@@ -58,7 +58,7 @@ final class ClusterCollector: Sendable {
 
     private func resumeWaiters(_ status: ClusterStatus) {
         let waiting = state.withLock { state in
-            state.latest = (status, ClusterClock.monotonicNanoseconds)
+            state.latest = (status, ClusterClock.monotonicNow)
             return exchange(&state.waiting, with: [])
         }
         for waiter in waiting {
@@ -97,12 +97,11 @@ final class ClusterCollector: Sendable {
     private func combine(_ statuses: [PeerID: PeerStatus], local localStatus: () -> PeerStatus) -> ClusterStatus {
         let routing = cluster.routing
         let owned = routing.placement.ownedSlotCounts
-        let now = cluster.milliseconds
-        func seconds(since clock: UInt64) -> Int? {
-            guard clock != 0 else { return nil }
-            let then = HybridLogicalClock.milliseconds(of: clock)
-            let elapsedMilliseconds = now - min(now, then)
-            return Int(clamping: elapsedMilliseconds / 1000)
+        let now = cluster.time
+        func seconds(since clock: ClockReading) -> Int? {
+            guard clock != .zero else { return nil }
+            let elapsed = max(.zero, now - clock.time)
+            return elapsed / .seconds(1)
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
             let departedSeconds = member.status.isPresent ? nil : seconds(since: member.since) ?? .max

@@ -61,8 +61,8 @@ extension PeerStatus.Cache {
             costs: costs,
             hasLoader: hasLoader
         )
-        if let summary = cache.auditor?.summary(now: cache.cluster.milliseconds) {
-            let oldestSeconds = Int(clamping: summary.oldestMilliseconds / 1000)
+        if let summary = cache.auditor?.summary(now: cache.cluster.time) {
+            let oldestSeconds = summary.oldestAge / .seconds(1)
             audit = PeerStatus.Audit(checked: summary.checked, stale: summary.stale, oldestSeconds: oldestSeconds)
         }
     }
@@ -91,7 +91,12 @@ extension PeerStatus.LoadFailure {
 
 extension PeerStatus.Region {
     init(_ status: RegionLink.Status) {
-        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.lag, keysWaiting: status.waiting)
+        self.init(
+            name: status.name,
+            isReached: status.isReachable,
+            behindMilliseconds: status.lag.milliseconds,
+            keysWaiting: status.waiting
+        )
     }
 }
 

@@ -11,7 +11,7 @@ internal import Foundation
 /// Samples the peer's counters every ten seconds, so that the admin page can show the activity of the last minute.
 final class RecentStatistics: Sendable {
     private struct Sample: Sendable {
-        var nanoseconds: Int64
+        var takenAt: MonotonicTime
         /// The totals of each cache, in registration order.
         var caches: [CacheSample]
         var loopDelays: [UInt64]
@@ -20,10 +20,10 @@ final class RecentStatistics: Sendable {
         var missRatioEstimate: MissRatioEstimate
 
         init(_ stats: PeerStatistics) {
-            nanoseconds = ClusterClock.monotonicNanoseconds
+            takenAt = ClusterClock.monotonicNow
             caches = stats.caches.map(CacheSample.init)
             loopDelays = stats.loopDelays.counts
-            cpuSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+            cpuSeconds = ClusterClock.processTime.seconds
             evictions = stats.memory.evictions
             missRatioEstimate = stats.missRatioEstimate
         }
@@ -42,12 +42,12 @@ final class RecentStatistics: Sendable {
         var readTrend: [UInt64] = []
         var loadTrend: [UInt64] = []
         /// When each cache's loads began to fail, by cache index. An entry is removed after ten seconds in which all loads succeed.
-        var failingSince: [Int: Int64] = [:]
+        var failingSince: [Int: MonotonicTime] = [:]
         /// The time at which each cache's reads became slower than its loads, by cache index. The comparison uses one-minute averages.
-        var slowerThanLoaderSince: [Int: Int64] = [:]
-        var startedAt: Int64?
-        var digest: (value: UInt64, since: Int64)?
-        var cachedJSON: (bytes: [UInt8], nanoseconds: Int64)?
+        var slowerThanLoaderSince: [Int: MonotonicTime] = [:]
+        var startedAt: MonotonicTime?
+        var digest: (value: UInt64, since: MonotonicTime)?
+        var cachedJSON: (bytes: [UInt8], createdAt: MonotonicTime)?
 
         /// Extends the trends, and notes whose loads are failing, from the activity between two consecutive samples.
         mutating func trackActivity(from last: Sample, to sample: Sample) {
@@ -61,7 +61,7 @@ final class RecentStatistics: Sendable {
                 if delta.loadErrors == 0 {
                     failingSince[index] = nil
                 } else if failingSince[index] == nil {
-                    failingSince[index] = last.nanoseconds
+                    failingSince[index] = last.takenAt
                 }
             }
         }
@@ -71,12 +71,12 @@ final class RecentStatistics: Sendable {
                 if !delta.isSlowerThanLoader {
                     slowerThanLoaderSince[index] = nil
                 } else if slowerThanLoaderSince[index] == nil {
-                    slowerThanLoaderSince[index] = sample.nanoseconds
+                    slowerThanLoaderSince[index] = sample.takenAt
                 }
             }
         }
 
-        mutating func trackDigest(_ value: UInt64, at now: Int64) {
+        mutating func trackDigest(_ value: UInt64, at now: MonotonicTime) {
             if digest?.value != value {
                 digest = (value, now)
             }
@@ -86,7 +86,7 @@ final class RecentStatistics: Sendable {
     private let state = Lock(State())
     /// Seven samples span a minute.
     private static let samplesMax = 7
-    private static let jsonLifetimeNanoseconds: Int64 = 1_000_000_000
+    private static let jsonLifetime = TimeSpan.seconds(1)
     private static let hotKeysMax = 20
     private static let naturalLogOfTwo = 0.693_147
     private let configuration: CachePeerConfiguration
@@ -118,8 +118,8 @@ final class RecentStatistics: Sendable {
         hotKeys.decay()
         let sample = Sample(stats)
         state.withLock { state in
-            state.startedAt = state.startedAt ?? sample.nanoseconds
-            state.trackDigest(stats.routing.digest, at: sample.nanoseconds)
+            state.startedAt = state.startedAt ?? sample.takenAt
+            state.trackDigest(stats.routing.digest, at: sample.takenAt)
             if let last = state.samples.last {
                 state.trackActivity(from: last, to: sample)
             }
@@ -135,8 +135,8 @@ final class RecentStatistics: Sendable {
 
     /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
     func json(_ stats: @autoclosure () -> PeerStatistics) -> [UInt8]? {
-        let now = ClusterClock.monotonicNanoseconds
-        if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < Self.jsonLifetimeNanoseconds {
+        let now = ClusterClock.monotonicNow
+        if let cached = state.withLock({ $0.cachedJSON }), now - cached.createdAt < Self.jsonLifetime {
             return cached.bytes
         }
         var status = status(stats())
@@ -155,17 +155,17 @@ final class RecentStatistics: Sendable {
     func status(_ stats: PeerStatistics) -> PeerStatus {
         let now = Sample(stats)
         let routing = stats.routing
-        func seconds(since start: Int64) -> Int {
-            Int((now.nanoseconds - start) / 1_000_000_000)
+        func seconds(since start: MonotonicTime) -> Int {
+            (now.takenAt - start) / .seconds(1)
         }
         let history: State = state.withLock { state in
-            state.trackDigest(routing.digest, at: now.nanoseconds)
+            state.trackDigest(routing.digest, at: now.takenAt)
             return state
         }
         let before = history.samples.first
         // Without an earlier sample, all differences are zero.
         let baseline = before ?? now
-        let window = max(1, Double(now.nanoseconds - baseline.nanoseconds) / 1_000_000_000)
+        let window = max(1, (now.takenAt - baseline.takenAt).seconds)
         let loopDelays = zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }
         let record = routing.view?.member(routing.me)?.record
         let memory = stats.memory
@@ -185,10 +185,10 @@ final class RecentStatistics: Sendable {
             name: configuration.identity.name,
             zone: configuration.identity.zone,
             address: record?.address.description ?? "",
-            seconds: seconds(since: history.startedAt ?? now.nanoseconds),
+            seconds: seconds(since: history.startedAt ?? now.takenAt),
             reasons: stats.notReadyReasons,
             digest: String(routing.digest, radix: 16),
-            digestSeconds: seconds(since: history.digest?.since ?? now.nanoseconds),
+            digestSeconds: seconds(since: history.digest?.since ?? now.takenAt),
             ownedSlots: routing.myIndex.map { routing.placement.ownedSlotCounts[$0] } ?? 0,
             unsettled: slots.unsettled,
             owed: slots.owed,

@@ -26,10 +26,10 @@ final class RedisPortMonitor: Sendable {
 
         let read: @Sendable () -> RedisPortCounters
         /// The samples, oldest first and ten seconds apart.
-        var samples: [(counters: RedisPortCounters, nanoseconds: Int64)] = []
+        var samples: [(counters: RedisPortCounters, takenAt: MonotonicTime)] = []
 
         mutating func sample() {
-            samples.append((read(), ClusterClock.monotonicNanoseconds))
+            samples.append((read(), ClusterClock.monotonicNow))
             if samples.count > Self.samplesMax {
                 samples.removeFirst()
             }
@@ -63,7 +63,7 @@ final class RedisPortMonitor: Sendable {
         return ports.reduce(into: PeerStatus.RedisClients()) { sum, port in
             guard let oldest = port.samples.first else { return }
             let now = port.read()
-            let seconds = max(1, Double(ClusterClock.monotonicNanoseconds - oldest.nanoseconds) / 1e9)
+            let seconds = max(1, (ClusterClock.monotonicNow - oldest.takenAt).seconds)
             sum.clients += now.clients
             sum.clientsMax += now.clientsMax
             sum.commandsPerSecond += Double(now.commands - oldest.counters.commands) / seconds

@@ -26,7 +26,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
     }
 
     /// The time since the load of the current ``value`` started, or nil if it is still the initial value. Reading it takes a lock.
-    public var age: Duration? { storage.ageMilliseconds.map { Duration(milliseconds: $0) } }
+    public var age: Duration? { storage.age?.duration }
 
     /// Waits until ``value`` is a loaded value instead of the initial one. Call it before the application starts serving requests.
     ///

@@ -3,7 +3,7 @@ internal import PeerCacheEngine
 /// The operations that wait for a load: waiting for the first value, and reloading.
 extension EverywhereValue {
     /// How long a reload waits for the other instances to acknowledge the new value.
-    private static let ackTimeoutNanoseconds: Int64 = 15_000_000_000
+    private static let ackTimeout = TimeSpan.seconds(15)
 
     // MARK: Waiting for the first value
 
@@ -14,9 +14,9 @@ extension EverywhereValue {
         if stamp > .zero {
             return
         }
-        func deadline(after duration: Duration) -> Int64 {
+        func deadline(after duration: Duration) -> MonotonicTime {
             let clamped = min(max(.zero, duration), Self.year)
-            return ClusterClock.monotonicNanoseconds + clamped.nanosecondsSaturating
+            return ClusterClock.monotonicNow + TimeSpan(clamped)
         }
         func isFinished() -> Bool {
             stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped
@@ -60,7 +60,7 @@ extension EverywhereValue {
         try await cluster.lifecycle.waitUntilStarted()
         // A value from another instance may replace our result even though it was loaded earlier, because that instance's clock may be
         // ahead. In that case, load once more. The second result gets a higher stamp than that instance's value.
-        var confirmationTime = Self.ackTimeoutNanoseconds
+        var confirmationTime = Self.ackTimeout
         let isSuperseded = try await loadClusterWide(within: &confirmationTime)
         if isSuperseded {
             _ = try await loadClusterWide(within: &confirmationTime)
@@ -74,9 +74,9 @@ extension EverywhereValue {
     }
 
     /// Loads the value and waits until every instance has it or a newer one.
-    /// - Parameter confirmationTime: The nanoseconds that the reload may still spend waiting for other instances.
+    /// - Parameter confirmationTime: The time that the reload may still spend waiting for other instances.
     /// - Returns: Whether a value that another instance loaded has superseded this load's result.
-    private func loadClusterWide(within confirmationTime: inout Int64) async throws -> Bool {
+    private func loadClusterWide(within confirmationTime: inout TimeSpan) async throws -> Bool {
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
         step()
@@ -108,8 +108,8 @@ extension EverywhereValue {
     }
 
     /// Waits until every instance has the result of a load or a newer value. Subtracts the wait from `confirmationTime`.
-    private func waitForAcknowledgements(of number: UInt64, within confirmationTime: inout Int64) async throws {
-        let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
+    private func waitForAcknowledgements(of number: UInt64, within confirmationTime: inout TimeSpan) async throws {
+        let deadline = ClusterClock.monotonicNow + confirmationTime
         let isEverywhere = await changes.wait(until: deadline) {
             if cluster.tasks.isStopped {
                 return true
@@ -118,7 +118,7 @@ extension EverywhereValue {
             guard cluster.lifecycle.isRunning else { return false }
             return state.withLock { $0.machine.isEverywhere(number) }
         }
-        confirmationTime = deadline - ClusterClock.monotonicNanoseconds
+        confirmationTime = deadline - ClusterClock.monotonicNow
 
         try Task.checkCancellation()
         guard isEverywhere, !cluster.tasks.isStopped else {

@@ -26,8 +26,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that need the first value now. They have given up waiting for this peer to join its cluster.
         var urgentWaiters = 0
-        /// The deadline for this instance's first load, in monotonic nanoseconds. See `fallBackIfLocalLoadHangs()`.
-        var fallbackAt: Int64?
+        /// The deadline for this instance's first load. See `fallBackIfLocalLoadHangs()`.
+        var fallbackAt: MonotonicTime?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
             let lastFailedNumber = failure?.number ?? 0
@@ -65,7 +65,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     let decode: @Sendable (ByteBuffer) throws -> Content
 
     /// How long this instance's first load may take before readers get a value that may lack some properties.
-    private static let fallbackNanoseconds: Int64 = 3_000_000_000
+    private static let fallbackDelay = TimeSpan.seconds(3)
     static let year = Duration.seconds(365 * 86_400)
 
     init(
@@ -91,8 +91,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
         currentObject = .allocate(capacity: 1)
         currentObject.initialize(to: Atomic(Self.retainedPointer(to: initially)))
-        let refreshMilliseconds = UInt64(max(0, refreshEvery.millisecondsRoundedUp))
-        state = Lock(State(machine: EverywhereMachine(name: name, refreshMilliseconds: refreshMilliseconds)))
+        let refreshInterval = TimeSpan(refreshEvery).roundedUpToMilliseconds
+        state = Lock(State(machine: EverywhereMachine(name: name, refreshInterval: refreshInterval)))
     }
 
     // No read can be in progress, because readers keep this object alive.
@@ -122,9 +122,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     var stamp: Stamp { state.withLock { $0.machine.visibleStamp } }
 
     /// The age of the value that readers see, or nil if they still see the initial value.
-    var ageMilliseconds: UInt64? {
+    var age: TimeSpan? {
         let stamp = stamp
-        return stamp > .zero ? cluster.ageMilliseconds(of: stamp) : nil
+        return stamp > .zero ? cluster.age(of: stamp) : nil
     }
 
     /// Returns the current object, retained. This is the slow path for a reader that cannot pin the object (see ``EverywhereReader``).
@@ -193,8 +193,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 state.fallbackAt = nil
                 return nil
             }
-            let now = ClusterClock.monotonicNanoseconds
-            let fallbackAt = state.fallbackAt ?? now + Self.fallbackNanoseconds
+            let now = ClusterClock.monotonicNow
+            let fallbackAt = state.fallbackAt ?? now + Self.fallbackDelay
             state.fallbackAt = fallbackAt
             guard now >= fallbackAt, state.machine.fallBackToIncomplete() else { return nil }
             return publish(latest.object)

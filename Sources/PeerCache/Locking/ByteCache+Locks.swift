@@ -18,7 +18,12 @@ extension ByteCache {
     ///   - valueBytesMax: The limit on the total size of the values. Pass nil to read only metadata. A strict cache then reads nothing.
     ///   - deadline: The monotonic time at which to give up.
     /// - Returns: The locked keys, or nil if an owner runs a version without locks.
-    package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
+    package func lock(
+        _ keys: [[UInt8]],
+        _ mode: LockedKeys.Mode,
+        valueBytesMax: Int?,
+        until deadline: MonotonicTime
+    ) async throws -> LockedKeys? {
         let untyped = cache
         do {
             try rejectIfVersioned(of: untyped)
@@ -64,7 +69,7 @@ extension ByteCache {
 
     private func lockAgainstTransactions(_ keys: [[UInt8]]) async throws -> LockedKeys? {
         for attempt in 1...Self.lockAttemptsMax {
-            let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
+            let deadline = ClusterClock.monotonicNow + KeyLock.gracePeriod
             do {
                 if let locked = try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline) {
                     return locked
@@ -81,11 +86,11 @@ extension ByteCache {
         await Deadline.limit(to: cache.client.readDeadline(keyCount: keyCount), body)
     }
 
-    /// The timeout of a single-key command, in nanoseconds.
-    package var callTimeout: Int64 { cache.cluster.callTimeout }
+    /// The timeout of a single-key command.
+    package var callTimeout: TimeSpan { cache.cluster.callTimeout }
 
-    /// Runs the operations of a command under its deadline, which is a monotonic time.
-    package func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async rethrows -> Result {
+    /// Runs the operations of a command under its deadline.
+    package func withDeadline<Result>(_ deadline: MonotonicTime, _ body: () async throws -> Result) async rethrows -> Result {
         try await Deadline.limit(to: deadline, body)
     }
 
@@ -128,7 +133,7 @@ extension ByteCache {
     private static func validate(_ batch: KeyBatch, at owner: PeerID, since stamp: Stamp, in untyped: UntypedCache) async -> Bool {
         // Wait for a full request timeout, even past the command's deadline. An owner that times out is skipped, and a shorter timeout
         // could skip a healthy owner.
-        let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
+        let timeout = RequestTimeout(untyped.cluster.callTimeout.duration)
         let message = untyped.descriptor.message(.validate(since: stamp), body: batch.encoded)
         let response = await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true)
         switch response {

@@ -40,10 +40,10 @@ struct LockReply {
         buffer.writeInteger(UInt32(clamping: valueBytesMax))
         for entry in values {
             let presence = Presence(of: entry)
-            buffer.writeMultipleIntegers(presence.rawValue, entry.latestKnownStamp.clock, entry.latestKnownStamp.origin)
+            buffer.writeMultipleIntegers(presence.rawValue, entry.latestKnownStamp.clock.rawValue, entry.latestKnownStamp.origin)
             guard let found = entry.found else { continue }
             let value = presence == .inline ? found.bytes : ByteBuffer()
-            let ttl = found.ttlMilliseconds ?? Self.noExpiry
+            let ttl = found.ttl?.milliseconds ?? Self.noExpiry
             buffer.writeMultipleIntegers(ttl, UInt16(found.tags.bytes.count), UInt32(value.readableBytes))
             buffer.writeBytes(found.tags.bytes)
             buffer.writeImmutableBuffer(value)
@@ -57,7 +57,8 @@ struct LockReply {
         guard let tagBytes = buffer.readSlice(length: Int(tagByteCount)) else { return nil }
         let tags: ValueTags? = tagBytes.withUnsafeReadableBytes { ValueTags($0) }
         guard let tags, let value = buffer.readSlice(length: Int(valueByteCount)) else { return nil }
-        return FoundValue(bytes: value, stamp: stamp, ttlMilliseconds: ttl == noExpiry ? nil : ttl, source: .peer, tags: tags)
+        let timeLeft = ttl == noExpiry ? nil : TimeToLive(milliseconds: ttl)
+        return FoundValue(bytes: value, stamp: stamp, ttl: timeLeft, source: .peer, tags: tags)
     }
 
     init?(decoding buffer: ByteBuffer) {
@@ -68,7 +69,8 @@ struct LockReply {
             guard let (code, clock, origin) = buffer.readMultipleIntegers(as: (UInt8, UInt64, UInt32).self) else { return nil }
             guard let presence = Presence(rawValue: code) else { return nil }
 
-            var entry = VersionedValue(found: nil, latestKnownStamp: Stamp(clock: clock, origin: origin))
+            let stamp = Stamp(clock: ClockReading(rawValue: clock), origin: origin)
+            var entry = VersionedValue(found: nil, latestKnownStamp: stamp)
             if presence != .absent {
                 guard let found = Self.readValue(from: &buffer, stamp: entry.latestKnownStamp) else { return nil }
                 entry.found = found

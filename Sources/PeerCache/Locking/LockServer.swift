@@ -10,15 +10,14 @@ struct LockServer: Plugin {
     let callers: RemoteCallers
 
     /// The longest that a request may wait for a lock. This also limits a lock's lifetime, because its expiry is computed from the wait.
-    private static let lockWaitMillisecondsMax: UInt64 = 60_000
+    private static let lockWaitMax = TimeSpan.seconds(60)
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
-        case .lock(let token, let waitMilliseconds, let isReadOnly, let wantsValues, let quorumSizes):
+        case .lock(let token, let wait, let isReadOnly, let wantsValues, let quorumSizes):
             let kind: CacheKind = quorumSizes == nil ? .primaryBackup : .strict
             guard let (request, keys) = accept(message, isForOwner: true, expecting: kind) else { break }
-            let waitNanoseconds = Int64(min(waitMilliseconds, Self.lockWaitMillisecondsMax)) * 1_000_000
-            let deadline = ClusterClock.monotonicNanoseconds + waitNanoseconds
+            let deadline = ClusterClock.monotonicNow + min(wait, Self.lockWaitMax)
             let lock = KeyLock(token: token, isReadOnly: isReadOnly, deadline: deadline, connection: message.reply.connection)
             if request.cache.votes == nil {
                 lockAsOwner(keys, with: lock, wantsValues: wantsValues, for: request)

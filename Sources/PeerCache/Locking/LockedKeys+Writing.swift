@@ -3,7 +3,7 @@ internal import PeerCacheEngine
 /// The second phase of a transaction, which writes the changed keys and thereby releases their locks.
 extension LockedKeys {
     /// The deadline for all writes of the transaction. It also applies to writes that are retried after a lock was lost.
-    private var writeDeadline: Int64 { lock.deadline + max(cluster.callTimeout, KeyLock.graceNanoseconds) }
+    private var writeDeadline: MonotonicTime { lock.deadline + max(cluster.callTimeout, KeyLock.gracePeriod) }
 
     /// Writes a locked key and releases its lock.
     /// - Parameter isOverwrite: Whether the new value is independent of the old one.
@@ -71,7 +71,7 @@ extension LockedKeys {
                 release([key], at: voter)
             }
         }
-        guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else {
+        guard !lock.hasExpired(at: ClusterClock.monotonicNow) else {
             throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key expired before the key was written")
         }
         if case .value(let bytes, let ttl, _, let tags) = content {
@@ -83,9 +83,9 @@ extension LockedKeys {
 
     private func hasExpired(_ entry: Entry) -> Bool {
         guard let ttl = entry.cached?.ttl else { return false }
-        let elapsed = Int64(cluster.milliseconds) - Int64(entry.readAt.milliseconds)
+        let elapsed = cluster.time - entry.readAt.time
         // Add one clock tick (64 ms) as a margin, because the owner measured the time to live slightly before `readAt`.
-        return Duration.milliseconds(elapsed + Int64(Tick.milliseconds)) >= ttl
+        return (elapsed + Tick.length).duration >= ttl
     }
 
     /// Returns false if the owner has not acknowledged the write.
@@ -98,7 +98,7 @@ extension LockedKeys {
     ) async throws -> Bool {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
-            await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
+            await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.time)
             let merged = key.withView { cache.owner.inheritAttributes(content, preserving: preserved, of: $0, seen: version) }
             guard let merged else { return false }
             let versioned = VersionedValue(found: nil, latestKnownStamp: version, updateLock: lock.token)

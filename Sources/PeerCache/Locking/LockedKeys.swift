@@ -40,7 +40,7 @@ package struct LockedKeys: Sendable {
 
     /// How long after the lock deadline a caller may still start writing (see ``ByteCache/lock(_:_:valueBytesMax:until:)``). Locks stay
     /// valid for a grace period after that deadline. The writes must start in its first half, so that they have time to finish.
-    package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
+    package static let commitDelayMax = KeyLock.gracePeriod / 2
 
     private static let retryDelay = Duration.milliseconds(10)
 
@@ -50,7 +50,7 @@ package struct LockedKeys: Sendable {
     /// The keys that we have asked each peer to lock. If a request got no reply, its keys are still listed, because they may be locked.
     private(set) var requestedKeys: [PeerID: Set<[UInt8]>] = [:]
     /// The monotonic time just before the first lock request.
-    private let startNanoseconds: Int64
+    private let startedAt: MonotonicTime
     /// The cluster's time just before the first lock request.
     private let startStamp: Stamp
     var cluster: Cluster { cache.cluster }
@@ -61,7 +61,7 @@ package struct LockedKeys: Sendable {
         guard lock.locksKeys, cache.votes == nil else { return false }
         let gate = cache.owner.writes.gate
         let timeout = gate.timeouts.withLock { $0.idle }
-        let elapsed = ClusterClock.monotonicNanoseconds - startNanoseconds
+        let elapsed = ClusterClock.monotonicNow - startedAt
         return elapsed >= timeout && gate.hasChanged(since: startStamp)
     }
 
@@ -80,9 +80,9 @@ package struct LockedKeys: Sendable {
     }
 
     /// Locks and reads the keys. Returns nil, with no key locked, if an owner does not support locks.
-    init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
+    init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: MonotonicTime) async throws {
         self.cache = cache
-        startNanoseconds = ClusterClock.monotonicNanoseconds
+        startedAt = ClusterClock.monotonicNow
         startStamp = cache.cluster.now
         let token = mode == .unlocked ? KeyLock.noToken : KeyLock.makeToken()
         lock = KeyLock(token: token, isReadOnly: mode != .write, deadline: deadline)
@@ -129,7 +129,7 @@ package struct LockedKeys: Sendable {
             var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
             while !rest.isEmpty {
                 try Task.checkCancellation()
-                guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timeoutError }
+                guard ClusterClock.monotonicNow < lock.deadline else { throw timeoutError }
                 let batch = KeyBatch(prefixOf: rest)
                 let fences = batch.keys.map(cache.fences.invalidationFence)
                 if lock.locksKeys {
@@ -195,7 +195,7 @@ package struct LockedKeys: Sendable {
             return found
         }
         // Fail if the lock expired during the reads, because other commands may then have written the keys.
-        guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timeoutError }
+        guard !lock.hasExpired(at: ClusterClock.monotonicNow) else { throw timeoutError }
         let now = cluster.now
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
@@ -220,12 +220,12 @@ package struct LockedKeys: Sendable {
     }
 
     private func requestRemotely(_ batch: KeyBatch, from owner: PeerID, _ routing: Routing, withValues: Bool) async throws -> Attempt {
-        let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
-        var timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
+        let wait = max(.zero, lock.deadline - ClusterClock.monotonicNow)
+        var timeout = RequestTimeout((wait + KeyLock.replyTime).duration)
         timeout.silenceDeadline = lock.deadline
         let request = Request.lock(
             token: lock.token,
-            waitMilliseconds: UInt64(wait / 1_000_000),
+            wait: wait.roundedDownToMilliseconds,
             isReadOnly: lock.isReadOnly,
             wantsValues: withValues
         )

@@ -43,12 +43,12 @@ struct VoterLocks: Sendable {
             return await cache.owner.updateQueue.acquire(keys, lock)
         }
         for batch in KeyBatch.all(of: keys) {
-            let wait = lock.deadline - ClusterClock.monotonicNanoseconds
-            guard wait > 0 else { return false }
-            let timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
+            let wait = lock.deadline - ClusterClock.monotonicNow
+            guard wait > .zero else { return false }
+            let timeout = RequestTimeout((wait + KeyLock.replyTime).duration)
             let request = Request.lock(
                 token: lock.token,
-                waitMilliseconds: UInt64(wait / 1_000_000),
+                wait: wait.roundedDownToMilliseconds,
                 isReadOnly: lock.isReadOnly,
                 quorumSizes: quorumSizes
             )
@@ -64,7 +64,7 @@ struct VoterLocks: Sendable {
             case .unanswered(.cancelled):
                 throw CancellationError()
             default:
-                return ClusterClock.monotonicNanoseconds < lock.deadline
+                return ClusterClock.monotonicNow < lock.deadline
             }
         }
         return true
@@ -111,7 +111,7 @@ struct VoterLocks: Sendable {
             }
             return true
         }
-        let request = Request.lock(token: KeyLock.noToken, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes)
+        let request = Request.lock(token: KeyLock.noToken, wait: .zero, isReadOnly: false, quorumSizes: quorumSizes)
         let message = cache.descriptor.message(request, body: batch.encoded)
         let response = await cluster.call(voter, message, timeout: Self.readTimeout, failsIfUnresponsive: true)
         return response.status == .ok

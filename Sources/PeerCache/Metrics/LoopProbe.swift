@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 struct LoopProbe: Sendable {
     /// The loops with an outstanding probe, and the time at which each probe was submitted.
     private final class PendingProbes: Sendable {
-        let loops = Lock<[ObjectIdentifier: Int64]>([:])
+        let loops = Lock<[ObjectIdentifier: MonotonicTime]>([:])
     }
 
     let delays = StripedHistograms<CacheMetrics.SingleSeries>(.delays)
@@ -13,10 +13,10 @@ struct LoopProbe: Sendable {
     /// Probes every loop. Called once per second. If a loop has not run its previous probe yet, this records how long that probe has been
     /// waiting, so that a permanently blocked loop shows up in the metric.
     func probe(_ group: any EventLoopGroup) {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         for loop in group.makeIterator() {
             let id = ObjectIdentifier(loop)
-            let pendingSince = pending.loops.withLock { sentAt -> Int64? in
+            let pendingSince = pending.loops.withLock { sentAt -> MonotonicTime? in
                 if let before = sentAt[id] {
                     return before
                 }

@@ -154,7 +154,7 @@ extension Metric {
             label: "value",
             source: .read { stats in
                 stats.everywhereValues.compactMap { value in
-                    value.ageMilliseconds.map { MetricSample(stats.labels, value.name, .gauge(Double($0) / 1_000)) }
+                    value.age.map { MetricSample(stats.labels, value.name, .gauge($0.seconds)) }
                 }
             }
         ),
@@ -177,7 +177,7 @@ extension Metric {
         gauge("tier_up", "1 if the backing store responds, or 0 if it is down or not configured") { $0.tier?.isUp == true ? 1 : 0 },
         gauge("tier_pending_writes", "Changed keys not yet written to the backing store") { Double($0.tier?.pendingCount ?? 0) },
         region("region_reached", "1 if the other region acknowledges writes, otherwise 0") { $0.isReachable ? 1 : 0 },
-        region("region_behind_seconds", "Age of the oldest write that the other region has not acknowledged") { Double($0.lag) / 1_000 },
+        region("region_behind_seconds", "Age of the oldest write that the other region has not acknowledged") { $0.lag.seconds },
         region("region_waiting_keys", "Keys queued for the other region") { Double($0.waiting) },
         peer("journal_overflows_total", "Acknowledged writes that did not fit in the journal", .journalOverflows),
         peer("journal_replays_total", "Acknowledged writes replayed to a dead owner's successor", .journalReplays),
@@ -258,7 +258,7 @@ extension Metric {
             name: "stalled_seconds_total",
             kind: .counter,
             help: "Time for which the process was paused, as seen by the failure detector",
-            source: .read { [MetricSample($0.labels, nil, .nanoseconds($0.transportCounts.stalledNanoseconds))] }
+            source: .read { [MetricSample($0.labels, nil, .nanoseconds(UInt64(clamping: $0.transportCounts.stalledTime.nanoseconds)))] }
         ),
         Metric(
             name: "event_loop_delay_seconds",

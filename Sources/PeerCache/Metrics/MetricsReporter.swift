@@ -160,15 +160,16 @@ extension MetricsReporter.Handler {
             return
         }
         for (index, count) in increase.enumerated() where count > 0 {
-            let lower = index == 0 ? 0 : buckets.nanoseconds[index - 1]
-            let upper = index < buckets.nanoseconds.count ? buckets.nanoseconds[index] : lower
+            let lower = index == 0 ? TimeSpan.zero : buckets.bounds[index - 1]
+            let upper = index < buckets.bounds.count ? buckets.bounds[index] : lower
+            let midpoint = (lower + upper) / 2
             var times = count
             if total > durationsMax {
                 let share = Double(count) / Double(total)
                 times = max(1, UInt64(share * Double(durationsMax)))
             }
             for _ in 0..<times {
-                timer.recordNanoseconds((lower + upper) / 2)
+                timer.recordNanoseconds(midpoint.nanoseconds)
             }
         }
     }

@@ -11,7 +11,7 @@ internal import Darwin
 /// This process's resource usage, for the metrics page. A property is nil if the platform does not report it.
 /// Creating an instance reads the current usage, which takes O(open files) time.
 struct ProcessStatistics: Sendable {
-    let cpuSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
+    let cpuSeconds = ClusterClock.processTime.seconds
     let residentBytes: Int? = ProcessStatistics.currentResidentBytes
     let openFiles: Int? = FileDescriptors.countOpen()
     let openFilesMax: Int? = FileDescriptors.limit

@@ -44,8 +44,8 @@ struct CacheHosting: Plugin {
         var options = CacheOptions(
             copies: cache.copies,
             ackedBy: cache.ackedBy,
-            nearFor: Duration(milliseconds: cache.nearMilliseconds),
-            staleFor: Duration(milliseconds: cache.staleMilliseconds)
+            nearFor: cache.nearFor.duration,
+            staleFor: cache.staleFor.duration
         )
         if let announced = cache.hostOptions {
             options.adopt(announced, storeBytes: storeBytes)
@@ -137,8 +137,8 @@ extension WireCache {
             type: cache.descriptor.typeFingerprint,
             copies: options.copies,
             ackedBy: options.ackedBy,
-            nearMilliseconds: UInt64(options.effectiveNearFor.millisecondsRoundedUp),
-            staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp),
+            nearFor: TimeToLive(roundingUp: TimeSpan(options.effectiveNearFor)),
+            staleFor: TimeToLive(roundingUp: TimeSpan(options.staleFor)),
             isVersioned: types.isVersioned,
             isRelayed: types.isHosted,
             replaces: Array((replaces ?? "").utf8)

@@ -10,12 +10,12 @@ extension CachePeer {
     /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {
         var ticks = 0
-        var suspended = cluster.clock.suspendedNanoseconds
+        var suspended = cluster.clock.suspendedTime
         while !Task.isCancelled {
             _ = cluster.clock.detectSuspension()
-            if cluster.clock.suspendedNanoseconds != suspended {
-                let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds)
-                handleSuspension(nanoseconds: suspended - before)
+            if cluster.clock.suspendedTime != suspended {
+                let before = exchange(&suspended, with: cluster.clock.suspendedTime)
+                handleSuspension(lasting: suspended - before)
             }
             engine.tick()
             if ticks.isMultiple(of: Self.ticksPerSecond) {
@@ -37,11 +37,11 @@ extension CachePeer {
         report()
     }
 
-    private func handleSuspension(nanoseconds: Int64) {
+    private func handleSuspension(lasting suspension: TimeSpan) {
         // The near cache's clock stood still while the process was suspended, so its entries may be older than they appear.
         engine.coherence.near.markPossiblyStale(Slot.all)
         engine.replicator.lease.update { lease, now in
-            lease.discardRenewals(suspendedFor: nanoseconds, now: now)
+            lease.discardRenewals(suspendedFor: suspension, now: now)
         }
     }
 
@@ -51,7 +51,7 @@ extension CachePeer {
         metrics.reporter?.report(statistics)
         for (index, cache) in engine.caches.all.enumerated() {
             let count = cache.statistics.counters.value(.loadsRefused)
-            let now = ClusterClock.monotonicNanoseconds
+            let now = ClusterClock.monotonicNow
             let refused = refusedLoads.withLock { $0.record(count, ofCacheAt: index, now: now) }
             guard let refused else { continue }
             logger.warning(

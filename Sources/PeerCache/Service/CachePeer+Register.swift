@@ -166,8 +166,8 @@ extension CachePeer {
             if types.isVersioned {
                 engine.store.setVersioned(index)
             }
-            if options.staleWindowTicks > 0 {
-                engine.store.setStaleWindow(index, ticks: options.staleWindowTicks)
+            if options.staleWindow > .zero {
+                engine.store.setStaleWindow(index, to: options.staleWindow)
             }
             if let memoryMax = options.memoryMax {
                 try engine.store.setQuota(index, memoryMax.bytes)

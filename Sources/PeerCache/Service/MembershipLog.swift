@@ -3,7 +3,7 @@ internal import PeerCacheEngine
 /// Logs membership events. Arrivals and departures are logged as info, problems that need attention as warnings, and the rest as debug.
 enum MembershipLog {
     private static let listedMembersMax = 10
-    private static let recentDeathSecondsMax: UInt64 = 120
+    private static let recentDeathSecondsMax = 120
 
     static func write(_ event: MembershipEvent, _ view: () -> MembershipView?, _ clock: ClusterClock, to logger: Logger) {
         switch event {
@@ -61,14 +61,13 @@ enum MembershipLog {
     /// Lists up to ten members that are suspected or died in the last two minutes. The time limit is needed because the member list keeps
     /// dead members for a whole day. Members that have restarted are omitted.
     private static func describeUnresponsive(_ members: [Member], clock: ClusterClock) -> String {
-        let now = HybridLogicalClock.milliseconds(of: clock.reading())
+        let now = clock.reading().time
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {
             case .suspect:
                 return "\(member.record.address) suspect"
             case .dead:
-                let diedAt = HybridLogicalClock.milliseconds(of: member.since)
-                let seconds = (now - min(now, diedAt)) / 1000
+                let seconds = max(.zero, now - member.since.time) / .seconds(1)
                 return seconds <= recentDeathSecondsMax ? "\(member.record.address) dead for \(seconds) s" : nil
             case .alive, .leaving, .left:
                 return nil

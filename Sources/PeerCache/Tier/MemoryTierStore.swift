@@ -5,7 +5,7 @@ internal import PeerCacheTransport
 public final class MemoryTierStore: TierStore {
     private struct Item {
         var value: [UInt8]
-        var expiresAt: Duration?
+        var expiresAt: MonotonicTime?
     }
 
     private let items = Lock<[[UInt8]: Item]>([:])
@@ -20,7 +20,7 @@ public final class MemoryTierStore: TierStore {
 
     /// Returns the newest value of each key. The result is nil for a key that is missing or has expired.
     public func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
-        let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
+        let now = ClusterClock.monotonicNow
         return items.withLock { items in
             keys.map { key in
                 guard let item = items[key] else { return nil }
@@ -34,13 +34,13 @@ public final class MemoryTierStore: TierStore {
 
     /// Stores each entry unless its key already has a higher version, and returns whether each was stored.
     public func write(_ entries: [TierEntry]) async throws -> [Bool] {
-        let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
+        let now = ClusterClock.monotonicNow
         return items.withLock { items in
             entries.map { entry in
                 if let old = items[entry.key], TierEntry.version(of: old.value) > entry.version {
                     return false
                 }
-                items[entry.key] = Item(value: entry.value, expiresAt: entry.lifetime.map { now + $0 })
+                items[entry.key] = Item(value: entry.value, expiresAt: entry.lifetime.map { now + TimeSpan($0) })
                 return true
             }
         }

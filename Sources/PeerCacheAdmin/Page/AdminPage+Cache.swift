@@ -60,8 +60,8 @@ extension AdminPage {
         let rows = counts[...last].enumerated().map { index, count -> HTML in
             // The last bucket has no upper bound.
             var bound = "longer"
-            if index < buckets.nanoseconds.count {
-                bound = "up to " + NumberFormat.duration(nanoseconds: Double(buckets.nanoseconds[index]))
+            if index < buckets.bounds.count {
+                bound = "up to " + NumberFormat.duration(nanoseconds: Double(buckets.bounds[index].nanoseconds))
             }
             let bar = HTML.bar(Double(count) / Double(maxCount), kind: .share)
             let share = NumberFormat.percent(Double(count), of: Double(total))

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import NIOHTTP1
+internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
@@ -161,7 +162,7 @@ struct AdminRouter: Sendable {
 
     /// The current time in UTC, such as `14:03:27`.
     private static var timeOfDay: String {
-        let totalSeconds = ClusterClock.wallMilliseconds / 1000
+        let totalSeconds = ClusterClock.wallNow.milliseconds / 1000
         let hour = (totalSeconds / 3600) % 24
         let minute = (totalSeconds / 60) % 60
         let second = totalSeconds % 60

@@ -17,7 +17,7 @@ final class ChannelHub: Sendable {
         case missed
     }
 
-    private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
+    private static let warningInterval = TimeSpan.seconds(60)
 
     /// The state of the messages received from one sender.
     private struct Progress {
@@ -60,7 +60,7 @@ final class ChannelHub: Sendable {
     private let cluster: Cluster
     /// The lock is held while messages are queued, so that all connections and mailboxes get them in the order of their numbers.
     private let state: Lock<State>
-    private let warnedAt = Lock<Int64?>(nil)
+    private let warnedAt = Lock<MonotonicTime?>(nil)
 
     init(name: String, cluster: Cluster, isClosed: Bool) {
         self.name = name
@@ -226,9 +226,9 @@ final class ChannelHub: Sendable {
 
     /// Logs a warning, at most once per minute, because clients may be able to cause one for every message.
     func warn(_ message: Logger.Message, reason: String) {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let isDue = warnedAt.withLock { warnedAt in
-            if let warnedAt, now - warnedAt < Self.warningIntervalNanoseconds {
+            if let warnedAt, now - warnedAt < Self.warningInterval {
                 return false
             }
             warnedAt = now

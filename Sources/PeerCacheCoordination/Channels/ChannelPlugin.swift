@@ -4,12 +4,12 @@ internal import PeerCacheEngine
 /// The plug-in for channels. It passes arriving packets to their ``ChannelHub``, and tells subscribers when a connection fails.
 final class ChannelPlugin: Plugin, MetricSource {
     /// While a member has no connection to this peer, the subscribers receive `.missed` at this interval.
-    private static let disconnectedNanoseconds: Int64 = 2_000_000_000
+    private static let disconnectedInterval = TimeSpan.seconds(2)
 
     private struct State {
         /// The open connections on which a peer has said goodbye. No message is lost when they close.
         var finished: Set<ObjectIdentifier> = []
-        var checkedAt: Int64 = 0
+        var checkedAt = MonotonicTime.zero
         var deadSenders = DeadSenderNotices()
         var isClosed = false
     }
@@ -102,10 +102,10 @@ final class ChannelPlugin: Plugin, MetricSource {
 
     /// Reports a loss if a member is dead or has been disconnected for a while, because that member cannot send its `gap` packet.
     private func checkMembers() {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let routing = cluster.routing
         let isDue = state.withLock { state in
-            guard now - state.checkedAt >= Self.disconnectedNanoseconds else { return false }
+            guard now - state.checkedAt >= Self.disconnectedInterval else { return false }
             state.checkedAt = now
             return true
         }
@@ -114,7 +114,7 @@ final class ChannelPlugin: Plugin, MetricSource {
         let isAnyDisconnected = view.members.contains { member in
             guard member.status.isPlaced, member.record.id != routing.me else { return false }
             guard let disconnectedSince = cluster.directory.disconnectedSince(member.record.id) else { return false }
-            return now - disconnectedSince >= Self.disconnectedNanoseconds
+            return now - disconnectedSince >= Self.disconnectedInterval
         }
         let clock = cluster.now
         let isNoticeDue = state.withLock { $0.deadSenders.isDue(view, clock: clock, now: now) }

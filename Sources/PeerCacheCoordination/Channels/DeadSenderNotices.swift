@@ -8,22 +8,22 @@ struct DeadSenderNotices {
     private struct Death: Equatable {
         let id: PeerID
         /// The reading of the cluster's clock at which the member was declared dead.
-        let since: UInt64
+        let since: ClockReading
     }
 
-    private static let firstIntervalNanoseconds: Int64 = 10_000_000_000
+    private static let firstInterval = TimeSpan.seconds(10)
     /// An older death counts as one day old.
-    private static let ageMillisecondsMax: Int64 = 86_400_000
+    private static let ageMax = TimeSpan.seconds(86_400)
 
     /// The member that died last. Its notices also cover the members that died earlier.
     private var latest: Death?
-    private var diedAt: Int64 = 0
-    private var noticedAt: Int64 = 0
+    private var diedAt = MonotonicTime.zero
+    private var noticedAt = MonotonicTime.zero
 
     /// - Parameters:
     ///   - clock: The cluster's time, in which the view records deaths.
-    ///   - now: The monotonic time in nanoseconds.
-    mutating func isDue(_ view: MembershipView, clock: Stamp, now: Int64) -> Bool {
+    ///   - now: The monotonic time.
+    mutating func isDue(_ view: MembershipView, clock: Stamp, now: MonotonicTime) -> Bool {
         if let death = Self.lastDeath(in: view) {
             if death != latest {
                 startNotices(for: death, clock: clock, now: now)
@@ -34,24 +34,23 @@ struct DeadSenderNotices {
         }
 
         guard latest != nil else { return false }
-        let interval = max(Self.firstIntervalNanoseconds, noticedAt - diedAt)
+        let interval = max(Self.firstInterval, noticedAt - diedAt)
         guard now - noticedAt >= interval else { return false }
         noticedAt = now
         return true
     }
 
-    private mutating func startNotices(for death: Death, clock: Stamp, now: Int64) {
-        let age = Stamp(clock: clock.clock - min(clock.clock, death.since), origin: 0)
-        let ageMilliseconds = min(Int64(age.milliseconds), Self.ageMillisecondsMax)
+    private mutating func startNotices(for death: Death, clock: Stamp, now: MonotonicTime) {
+        let age = min(max(.zero, clock.time - death.since.time), Self.ageMax)
         latest = death
-        diedAt = now - ageMilliseconds * 1_000_000
+        diedAt = now - age
         noticedAt = now
     }
 
     /// Returns the most recent death of a member whose address no later member has used.
     private static func lastDeath(in view: MembershipView) -> Death? {
         let uses = view.members.map { member in
-            (member.record.address, member.status.isPresent ? UInt64.max : member.since)
+            (member.record.address, member.status.isPresent ? ClockReading.max : member.since)
         }
         let lastUseByAddress = Dictionary(uses, uniquingKeysWith: max)
         let unreplaced = view.members.filter { $0.status == .dead && $0.since == lastUseByAddress[$0.record.address] }

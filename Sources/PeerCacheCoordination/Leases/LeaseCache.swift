@@ -34,7 +34,7 @@ extension Cluster {
 
     /// Returns a token for a new holder. It is based on the cluster's clock, so tokens keep increasing even if the previous record is lost.
     func fencingToken(above previous: LeaseRecord?) -> Int64 {
-        let reading = Int64(clamping: clock.nextReading(above: 0))
+        let reading = Int64(clamping: clock.nextReading(above: .zero).rawValue)
         let previousToken = min(previous?.token ?? 0, .max - 1)
         return max(reading, previousToken + 1)
     }

@@ -16,7 +16,7 @@ final class LeasePlugin: Plugin, MetricSource {
     }
 
     /// How long a stopping peer waits for its singletons to release their leases.
-    private static let drainNanoseconds: Int64 = 1_000_000_000
+    private static let drainTimeout = TimeSpan.seconds(1)
 
     let claims = StripedCounters<ClaimOutcome>()
     let singletons = NamedStates<SingletonStatus>()
@@ -31,7 +31,7 @@ final class LeasePlugin: Plugin, MetricSource {
     }
 
     func drain() async {
-        await releases.wait(until: ClusterClock.monotonicNanoseconds + Self.drainNanoseconds) {
+        await releases.wait(until: ClusterClock.monotonicNow + Self.drainTimeout) {
             singletons.all.allSatisfy { $0.held.load(ordering: .relaxed) == 0 }
         }
     }

@@ -21,14 +21,14 @@ struct LeaseWatcher {
     private(set) var record: LeaseRecord?
     /// The peer that may still be running the work, or nil if the lease is free.
     private var holder: String?
-    private var changedAt: Int64 = 0
+    private var changedAt = MonotonicTime.zero
     /// How far a test had advanced the clock when the holder was last a member.
-    private var advancedWhilePresent: Int64 = 0
+    private var advancedWhilePresent = TimeSpan.zero
     /// Whether the survivor of a two-instance cluster may be running the work without a stored lease. It is nil before the first read.
     var mayHaveSurvivor: Bool?
     /// The time since which the key's owner has served every update of this instance.
-    private var servedSince: Int64?
-    private var firstReadAt: Int64?
+    private var servedSince: MonotonicTime?
+    private var firstReadAt: MonotonicTime?
     /// The role of the latest holder. This outlasts the loss of the record.
     private var lastRole = Role.unknown
 
@@ -41,8 +41,8 @@ struct LeaseWatcher {
 
     /// Takes note of the stored record, and returns whether this instance may replace it.
     mutating func mayAcquire(_ stored: LeaseRecord?, in cluster: Cluster) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds
-        let advanced = cluster.clock.advancedNanoseconds
+        let now = ClusterClock.monotonicNow
+        let advanced = cluster.clock.advancedTime
         observe(stored, now: now, advanced: advanced)
         if isRestricted, let stored {
             lastRole = Self.role(ofHolderOf: stored, in: cluster)
@@ -56,10 +56,10 @@ struct LeaseWatcher {
         }
         let unchangedFor = now - changedAt
         let advancedSinceGone = advanced - advancedWhilePresent
-        return unchangedFor + advancedSinceGone >= SingletonLease.takeoverNanoseconds
+        return unchangedFor + advancedSinceGone >= SingletonLease.takeoverDelay
     }
 
-    private mutating func observe(_ stored: LeaseRecord?, now: Int64, advanced: Int64) {
+    private mutating func observe(_ stored: LeaseRecord?, now: MonotonicTime, advanced: TimeSpan) {
         if firstReadAt == nil {
             firstReadAt = now
         }
@@ -104,17 +104,17 @@ struct LeaseWatcher {
 
     /// Whether the record has been unchanged for so long that any member that runs the singleton would have taken the lease.
     private var isUnused: Bool {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let unchangedSince = max(changedAt, firstReadAt ?? now)
-        return Duration.nanoseconds(now - unchangedSince) >= SingletonLease.observerDelay
+        return now - unchangedSince >= SingletonLease.observerDelay
     }
 
     /// Returns whether a survivor has had time to store its lease or to cancel its work. Call this inside the update.
     mutating func hasWaitedForSurvivor(in cluster: Cluster) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds + cluster.clock.advancedNanoseconds
+        let now = ClusterClock.monotonicNow + cluster.clock.advancedTime
         let since = servedSince ?? now
         servedSince = since
-        return mayHaveSurvivor != true || now - since >= SingletonLease.takeoverNanoseconds
+        return mayHaveSurvivor != true || now - since >= SingletonLease.takeoverDelay
     }
 
     mutating func restartWaitForSurvivor() {
@@ -125,7 +125,7 @@ struct LeaseWatcher {
 extension Cluster {
     /// Whether a member is suspected, or was declared dead for not responding within `duration`.
     func hasLostMember(within duration: Duration) -> Bool {
-        let start = now.clock - min(now.clock, UInt64(duration.millisecondsRoundedUp) << 16)
+        let start = now.clock.earlier(by: TimeSpan(duration))
         guard let view = routing.view else { return false }
         return view.members.contains { member in
             let diedRecently = member.cause == .silent && member.since > start

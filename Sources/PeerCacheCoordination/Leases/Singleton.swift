@@ -8,7 +8,7 @@ public import ServiceLifecycle
 /// twice, for example if two instances cannot reach each other. Use ``SingletonLease/token`` to protect writes that must not overlap.
 public struct Singleton: Service, Sendable {
     /// How often a waiting instance reads the lease, and how often the holder checks that its lease is still valid.
-    private static let pollNanoseconds: Int64 = 250_000_000
+    private static let pollInterval = TimeSpan.milliseconds(250)
     /// How long an instance waits before it competes again, after its work has ended by itself.
     private static let restartDelay = Duration.seconds(5)
     /// How long cancelled work may continue before a warning is logged.
@@ -83,7 +83,7 @@ public struct Singleton: Service, Sendable {
     private func compete() async {
         var watcher = LeaseWatcher(isRestricted: isRestrictedObserver)
         while !isShuttingDown {
-            var delay = Duration.nanoseconds(Self.pollNanoseconds)
+            var delay = Self.pollInterval.duration
             if !isPeerStopping, let lease = await acquire(&watcher) {
                 switch await hold(lease, as: watcher.claimant) {
                 case .returned, .threw:
@@ -99,7 +99,7 @@ public struct Singleton: Service, Sendable {
     /// Waits for a graceful shutdown, and then until the lease is released or the timeout has passed. Also returns on cancellation.
     private func waitForShutdown() async {
         try? await gracefulShutdown()
-        let deadline = ClusterClock.monotonicNanoseconds + settings.shutdownTimeout.nanosecondsSaturating
+        let deadline = ClusterClock.monotonicNow + TimeSpan(settings.shutdownTimeout)
         await peer.leases.releases.wait(until: deadline) { status.held.load(ordering: .relaxed) == 0 }
     }
 
@@ -116,9 +116,9 @@ public struct Singleton: Service, Sendable {
 
     // MARK: The lease
 
-    /// How long the other instance has been unresponsive, in nanoseconds. It is nil unless this peer has lost its majority in a cluster of
+    /// How long the other instance has been unresponsive. It is nil unless this peer has lost its majority in a cluster of
     /// two, and may run the work without storing a lease.
-    private var timeAlone: Int64? {
+    private var timeAlone: TimeSpan? {
         guard !settings.requiresMajority, let partner = peer.engine.replicator.lease.lostPartner else { return nil }
         // A replacement for the lost instance can store the lease if it owns the key.
         let owner = cluster.routing.owner(records.untyped.descriptor.hash(Array(name.utf8)))
@@ -136,7 +136,7 @@ public struct Singleton: Service, Sendable {
             let shouldTry = try await poll(&watcher)
             guard shouldTry else { return nil }
 
-            let requestedAt = ClusterClock.continuousNanoseconds
+            let requestedAt = ClusterClock.continuousNow
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
                 let isFree = watcher.mayAcquire(record, in: cluster)
@@ -160,8 +160,8 @@ public struct Singleton: Service, Sendable {
     }
 
     /// Takes the lease without storing it, once the only other instance has been unresponsive for long enough.
-    private func acquireWithoutMajority(timeAlone: Int64, above previous: LeaseRecord?) -> SingletonLease? {
-        guard timeAlone >= SingletonLease.aloneNanoseconds else { return nil }
+    private func acquireWithoutMajority(timeAlone: TimeSpan, above previous: LeaseRecord?) -> SingletonLease? {
+        guard timeAlone >= SingletonLease.survivorDelay else { return nil }
         do {
             try cluster.checkMayAcquireLeases()
         } catch {
@@ -170,7 +170,7 @@ public struct Singleton: Service, Sendable {
 
         log(.warning, "The only other instance is not responding; starting the singleton although it may still be running there")
         let token = cluster.fencingToken(above: previous)
-        return SingletonLease(token: token, requestedAt: ClusterClock.continuousNanoseconds, wasGranted: false)
+        return SingletonLease(token: token, requestedAt: ClusterClock.continuousNow, wasGranted: false)
     }
 
     /// Reads the lease's record, and returns whether to try to acquire the lease.
@@ -197,7 +197,7 @@ public struct Singleton: Service, Sendable {
         var isStored = lease.wasGranted
         while (try? await ClusterClock.sleep(for: delay)) != nil, lease.isHeld {
             own.renewals += 1
-            let requestedAt = ClusterClock.continuousNanoseconds
+            let requestedAt = ClusterClock.continuousNow
             if !isStored, timeAlone != nil {
                 lease.renewed(requestedAt: requestedAt)
                 continue
@@ -220,7 +220,7 @@ public struct Singleton: Service, Sendable {
                 delay = SingletonLease.renewalInterval
             } catch {
                 log(.debug, "Cannot renew the singleton's lease; retrying", error)
-                delay = .nanoseconds(Self.pollNanoseconds)
+                delay = Self.pollInterval.duration
             }
         }
     }
@@ -282,7 +282,7 @@ public struct Singleton: Service, Sendable {
             }
             group.addTask {
                 while lease.isHeld, !isPeerStopping, !Task.isCancelled {
-                    await cluster.changes.wait(until: ClusterClock.monotonicNanoseconds + Self.pollNanoseconds) { isPeerStopping }
+                    await cluster.changes.wait(until: ClusterClock.monotonicNow + Self.pollInterval) { isPeerStopping }
                 }
                 return isPeerStopping ? .peerStopped : .shutdown
             }

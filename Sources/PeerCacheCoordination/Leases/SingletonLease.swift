@@ -4,15 +4,15 @@ internal import PeerCacheEngine
 public final class SingletonLease: Sendable {
     /// How long the lease is valid after a successful renewal was sent. This is long enough for the cluster to replace a lost machine that
     /// owned the lease's key.
-    static let validNanoseconds: Int64 = 9_000_000_000
-    /// How long another instance must see no renewal before it takes over. The difference from `validNanoseconds` gives cancelled work
+    static let validity = TimeSpan.seconds(9)
+    /// How long another instance must see no renewal before it takes over. The difference from `validity` gives cancelled work
     /// time to end.
-    static let takeoverNanoseconds: Int64 = 11_000_000_000
+    static let takeoverDelay = TimeSpan.seconds(11)
     /// How long the survivor of two instances waits before it runs the work without a majority.
-    static let aloneNanoseconds: Int64 = 13_000_000_000
+    static let survivorDelay = TimeSpan.seconds(13)
     /// How long an observer waits for a member to take a lease before it treats the lease as unused.
     /// A command such as a migration usually ends sooner.
-    static let observerDelay = Duration.seconds(60)
+    static let observerDelay = TimeSpan.seconds(60)
     static let renewalInterval = Duration.seconds(1)
 
     /// The fencing token, which is higher than the token of every earlier holder. Store it with the work's writes, and make the database
@@ -20,28 +20,28 @@ public final class SingletonLease: Sendable {
     public let token: Int64
     /// Whether the cluster granted the lease. If not, the survivor of two instances took it, and stores it as soon as it can.
     let wasGranted: Bool
-    private let validUntil: Atomic<Int64>
+    private let validUntil: Atomic<MonotonicTime>
 
-    /// - Parameter requestedAt: The value of `ClusterClock.continuousNanoseconds` before the record was written. That clock includes
+    /// - Parameter requestedAt: The value of `ClusterClock.continuousNow` before the record was written. That clock includes
     ///   suspensions of the machine, during which the other instances keep counting.
-    init(token: Int64, requestedAt: Int64, wasGranted: Bool = true) {
+    init(token: Int64, requestedAt: MonotonicTime, wasGranted: Bool = true) {
         self.token = token
         self.wasGranted = wasGranted
-        validUntil = Atomic(requestedAt + Self.validNanoseconds)
+        validUntil = Atomic(requestedAt + Self.validity)
     }
 
     /// Whether the lease is still valid. This reads the clock, so it is false right after a long pause of the process, even if the work has
     /// not been cancelled yet. The process can still be paused just after the check. A hypervisor's suspend stops the clock, so the
     /// lease can appear valid after such a pause.
-    public var isHeld: Bool { ClusterClock.continuousNanoseconds < validUntil.load(ordering: .relaxed) }
+    public var isHeld: Bool { ClusterClock.continuousNow < validUntil.load(ordering: .relaxed) }
 
-    func renewed(requestedAt: Int64) {
+    func renewed(requestedAt: MonotonicTime) {
         if isHeld {
-            validUntil.store(requestedAt + Self.validNanoseconds, ordering: .relaxed)
+            validUntil.store(requestedAt + Self.validity, ordering: .relaxed)
         }
     }
 
     func end() {
-        validUntil.store(.min, ordering: .relaxed)
+        validUntil.store(.distantPast, ordering: .relaxed)
     }
 }

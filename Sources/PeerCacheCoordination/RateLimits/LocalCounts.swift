@@ -20,17 +20,17 @@ final class LocalCounts: Sendable {
     /// The number of keys per generation. Two full generations use about 640 KiB.
     static let generationSize = 6000
     /// How long a denial is repeated without asking the owner.
-    private static let recheckInterval = Duration.milliseconds(100)
+    private static let recheckInterval = TimeSpan.milliseconds(100)
     /// A denial is also rechecked after this many new keys, because a fast flood can replace all counts within `recheckInterval`.
     private static let recheckAfterKeys: UInt64 = 500
     /// How long to count locally after a failure, before one request tries the owner again.
-    private static let retryNanoseconds: Int64 = 1_000_000_000
-    private static let warningNanoseconds: Int64 = 60_000_000_000
+    private static let retryDelay = TimeSpan.seconds(1)
+    private static let warningInterval = TimeSpan.seconds(60)
 
     private struct Entry {
         let window: RateWindow
         /// The monotonic time from which a denial must be rechecked.
-        let recheckAt: Int64
+        let recheckAt: MonotonicTime
         /// The value of `State.keysAdded` from which a denial must be rechecked.
         let recheckAtKeysAdded: UInt64
     }
@@ -41,20 +41,20 @@ final class LocalCounts: Sendable {
         var older: [UInt64: Entry] = [:]
         var keysAdded: UInt64 = 0
         /// The monotonic time at which to try each failed owner again. The entries apply only to `placement`.
-        var retryAt: [PeerID: Int64] = [:]
+        var retryAt: [PeerID: MonotonicTime] = [:]
         var placement: UInt64 = 0
-        var warnedAt: Int64?
+        var warnedAt: MonotonicTime?
 
         func entry(_ id: UInt64) -> Entry? {
             recent[id] ?? older[id]
         }
 
         func isRecheckDue(_ entry: Entry) -> Bool {
-            keysAdded >= entry.recheckAtKeysAdded || ClusterClock.monotonicNanoseconds >= entry.recheckAt
+            keysAdded >= entry.recheckAtKeysAdded || ClusterClock.monotonicNow >= entry.recheckAt
         }
 
         mutating func store(_ window: RateWindow, _ id: UInt64) {
-            let recheckAt = ClusterClock.monotonicNanoseconds + LocalCounts.recheckInterval.nanosecondsSaturating
+            let recheckAt = ClusterClock.monotonicNow + LocalCounts.recheckInterval
             let entry = Entry(window: window, recheckAt: recheckAt, recheckAtKeysAdded: keysAdded + LocalCounts.recheckAfterKeys)
             let previous = recent.updateValue(entry, forKey: id)
             if previous == nil {
@@ -74,7 +74,7 @@ final class LocalCounts: Sendable {
     // MARK: Windows
 
     /// Denies a request if the key's recently confirmed window has no room for it, or if no window could have.
-    func lookUp(_ request: RateLimitRequest, _ id: UInt64, now: UInt64) -> Lookup {
+    func lookUp(_ request: RateLimitRequest, _ id: UInt64, now: WallTime) -> Lookup {
         state.withLock { state -> Lookup in
             let entry = state.entry(id)
             var lastSeen = entry?.window ?? RateWindow()
@@ -95,7 +95,7 @@ final class LocalCounts: Sendable {
     }
 
     /// Counts a request without the owner.
-    func take(_ request: RateLimitRequest, _ id: UInt64, now: UInt64) -> RateLimitAnswer {
+    func take(_ request: RateLimitRequest, _ id: UInt64, now: WallTime) -> RateLimitAnswer {
         state.withLock { state in
             var window = state.entry(id)?.window ?? RateWindow()
             var answer = window.take(request, now: now)
@@ -108,9 +108,9 @@ final class LocalCounts: Sendable {
     /// Remembers the owner's answer.
     /// - Parameter askedAt: The time at which the request began. Measuring from then ensures that the local window never outlasts the
     ///   owner's window.
-    func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, _ id: UInt64, askedAt: UInt64, from owner: PeerID) {
-        let end = askedAt + answer.millisecondsLeft
-        let window = RateWindow(start: end - min(end, request.period), count: answer.count)
+    func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, _ id: UInt64, askedAt: WallTime, from owner: PeerID) {
+        let end = askedAt + answer.timeLeft
+        let window = RateWindow(start: end - request.period, count: answer.count)
         state.withLock { state in
             state.store(window, id)
             if !state.retryAt.isEmpty {
@@ -122,11 +122,11 @@ final class LocalCounts: Sendable {
     // MARK: Failed owners
 
     /// Returns whether to send a request to this owner. After a failure, only one request at a time waits for the owner.
-    /// - Parameter timeout: How long that request can take, in nanoseconds.
-    func mayAsk(_ owner: PeerID, placement: UInt64, timeout: Int64) -> Bool {
+    /// - Parameter timeout: How long that request can take.
+    func mayAsk(_ owner: PeerID, placement: UInt64, timeout: TimeSpan) -> Bool {
         state.withLock { state in
             guard state.placement == placement, let retryAt = state.retryAt[owner] else { return true }
-            let now = ClusterClock.monotonicNanoseconds
+            let now = ClusterClock.monotonicNow
             guard now >= retryAt else { return false }
             state.retryAt[owner] = now + timeout
             return true
@@ -135,14 +135,14 @@ final class LocalCounts: Sendable {
 
     /// Records that an owner did not answer. Returns whether to log a warning, which happens at most once per minute.
     func recordFailure(of owner: PeerID, placement: UInt64) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         return state.withLock { state in
             if state.placement != placement {
                 state.retryAt = [:]
                 state.placement = placement
             }
-            state.retryAt[owner] = now + Self.retryNanoseconds
-            if let warnedAt = state.warnedAt, now - warnedAt < Self.warningNanoseconds {
+            state.retryAt[owner] = now + Self.retryDelay
+            if let warnedAt = state.warnedAt, now - warnedAt < Self.warningInterval {
                 return false
             }
             state.warnedAt = now

@@ -24,7 +24,7 @@ struct RateLimitClient: Sendable {
     }
 
     private func decide(_ id: UInt64, _ request: RateLimitRequest) async -> RateLimitAnswer {
-        let now = cluster.milliseconds
+        let now = cluster.time
         var request = request
         switch local.lookUp(request, id, now: now) {
         case .denied(let denial):
@@ -46,7 +46,7 @@ struct RateLimitClient: Sendable {
                 recordFailure(error, of: owner, placement: routing.digest)
             }
         }
-        return local.take(request, id, now: cluster.milliseconds)
+        return local.take(request, id, now: cluster.time)
     }
 
     private func recordFailure(_ error: any Error, of owner: PeerID, placement: UInt64) {
@@ -83,7 +83,7 @@ struct RateLimitClient: Sendable {
     /// Counts at an owner that runs an older version or has not created any limiter. This is just as exact, but needs two round trips.
     private func update(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
         try await cache.client.change(key.bytes) { stored in
-            let (answer, content) = RateWindow.take(request, from: stored, now: cluster.milliseconds)
+            let (answer, content) = RateWindow.take(request, from: stored, now: cluster.time)
             guard let content else { return (.keep, answer) }
             return (.write(content), answer)
         }

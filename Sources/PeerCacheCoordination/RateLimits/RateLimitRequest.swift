@@ -1,12 +1,14 @@
+internal import PeerCacheEngine
+
 /// The parameters of one `take`. The request carries the limit, so the key's owner can count without having created the limiter.
 ///
-/// Times are in milliseconds. The encoding is big-endian, and the decoder ignores trailing bytes, so that a later version can add fields.
+/// The encoding is big-endian and gives times in milliseconds. The decoder ignores trailing bytes, so that a later version can add fields.
 struct RateLimitRequest: Sendable {
     /// The longest period, which is 365 days.
-    static let periodMax: UInt64 = 365 * 24 * 60 * 60 * 1000
+    static let periodMax = TimeSpan.seconds(365 * 24 * 60 * 60)
 
     let limit: UInt64
-    let period: UInt64
+    let period: TimeSpan
     let cost: UInt64
     /// The amount to subtract from the count. Unless it is zero, `cost` is ignored.
     var refund: UInt64 = 0
@@ -31,17 +33,17 @@ extension RateLimitRequest {
         func field(_ index: Int) -> UInt64 {
             UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: index * Self.fieldSize, as: UInt64.self))
         }
-        self.init(limit: field(0), period: field(1), cost: field(2))
-        guard 1...Self.periodMax ~= period else { return nil }
+        self.init(limit: field(0), period: .milliseconds(Int64(clamping: field(1))), cost: field(2))
+        guard period > .zero, period <= Self.periodMax else { return nil }
         guard bytes.count >= Self.fullSize else { return }
         refund = field(3)
-        lastSeen = RateWindow(start: field(4), count: field(5))
+        lastSeen = RateWindow(start: WallTime(milliseconds: field(4)), count: field(5))
     }
 
     var bytes: [UInt8] {
-        let fields = (
-            limit.bigEndian, period.bigEndian, cost.bigEndian, refund.bigEndian, lastSeen.start.bigEndian, lastSeen.count.bigEndian
-        )
+        let period = UInt64(period.milliseconds)
+        let start = lastSeen.start.milliseconds
+        let fields = (limit.bigEndian, period.bigEndian, cost.bigEndian, refund.bigEndian, start.bigEndian, lastSeen.count.bigEndian)
         let size = isRefund || lastSeen.count > 0 ? Self.fullSize : Self.shortSize
         return withUnsafeBytes(of: fields) { Array($0.prefix(size)) }
     }

@@ -43,7 +43,7 @@ final class RateLimitServer: Plugin, MetricSource {
             guard cache.owner.replicator.admitRequest(for: key.hash, cache.cluster.routing) else { return nil }
 
             let stored = cache.entries.storedValue(key)
-            let (answer, content) = RateWindow.take(request, from: stored, now: cache.cluster.milliseconds)
+            let (answer, content) = RateWindow.take(request, from: stored, now: cache.cluster.time)
             guard let content else { return answer }
 
             let write = KeyOwner.Write(content: content, versionedValue: seen)

@@ -27,7 +27,7 @@ public struct RateLimiter<Key: CacheKey>: Sendable {
         return RateLimitDecision(
             isAllowed: answer.isAllowed,
             remaining: max(0, limit - Int(clamping: answer.count)),
-            resetAfter: .milliseconds(answer.millisecondsLeft),
+            resetAfter: answer.timeLeft.duration,
             isLocal: answer.isLocal,
             costExceedsLimit: cost > limit
         )
@@ -60,7 +60,7 @@ public struct RateLimiter<Key: CacheKey>: Sendable {
     }
 
     private func request(cost: UInt64) -> RateLimitRequest {
-        RateLimitRequest(limit: UInt64(limit), period: UInt64(period.millisecondsRoundedUp), cost: cost)
+        RateLimitRequest(limit: UInt64(limit), period: TimeSpan(period).roundedUpToMilliseconds, cost: cost)
     }
 }
 
@@ -108,7 +108,7 @@ extension CachePeer {
         per period: Duration,
         memoryMax: CachePeerConfiguration.ByteCount? = nil
     ) -> RateLimiter<Key> {
-        let validPeriod = min(max(period, .milliseconds(1)), .milliseconds(RateLimitRequest.periodMax))
+        let validPeriod = min(max(period, .milliseconds(1)), RateLimitRequest.periodMax.duration)
         var problem: String?
         if limit < 0 {
             problem = "the limit is \(limit); use zero or more"

@@ -2,27 +2,27 @@ internal import PeerCacheEngine
 
 /// A key's current window. It records its start instead of its end, so that a deploy can change the period of open windows.
 ///
-/// Times are in milliseconds. The encoding is big-endian, and the decoder ignores trailing bytes, so that a later version can add fields.
+/// The encoding is big-endian and gives times in milliseconds. The decoder ignores trailing bytes, so that a later version can add fields.
 struct RateWindow: Sendable {
     /// The size of the start and the count in the store.
     private static let encodedSize = 16
 
     /// The cluster time of the window's first request. The default is a window that ended long ago.
-    var start: UInt64 = 0
+    var start = WallTime.distantPast
     var count: UInt64 = 0
 
     /// Applies a refund, or counts the request if it fits. If this window has ended, the request opens a new one.
-    mutating func take(_ request: RateLimitRequest, now: UInt64) -> RateLimitAnswer {
+    mutating func take(_ request: RateLimitRequest, now: WallTime) -> RateLimitAnswer {
         // The start can lie in the future if it was recorded by a peer whose clock is ahead.
-        var age = now - min(now, start)
+        var age = max(.zero, now - start)
         if count == 0 || age >= request.period {
             start = now
             count = 0
-            age = 0
+            age = .zero
         }
         if request.isRefund {
             count -= min(count, request.refund)
-            return RateLimitAnswer(isAllowed: true, count: count, millisecondsLeft: request.period - age)
+            return RateLimitAnswer(isAllowed: true, count: count, timeLeft: request.period - age)
         }
 
         let remaining = request.limit - min(count, request.limit)
@@ -30,31 +30,31 @@ struct RateWindow: Sendable {
         if isAllowed {
             count += request.cost
         }
-        return RateLimitAnswer(isAllowed: isAllowed, count: count, millisecondsLeft: request.period - age)
+        return RateLimitAnswer(isAllowed: isAllowed, count: count, timeLeft: request.period - age)
     }
 
     /// Applies a request to a window from the store.
     /// - Returns: The answer, and the content to store if the entry must change.
-    static func take(_ request: RateLimitRequest, from stored: FoundValue?, now: UInt64) -> (RateLimitAnswer, Content?) {
+    static func take(_ request: RateLimitRequest, from stored: FoundValue?, now: WallTime) -> (RateLimitAnswer, Content?) {
         var window = RateWindow(start: min(request.lastSeen.start, now), count: request.lastSeen.count)
         var bytes = stored?.bytes
         if let (start, count) = bytes?.readMultipleIntegers(as: (UInt64, UInt64).self) {
-            window = RateWindow(start: start, count: count)
+            window = RateWindow(start: WallTime(milliseconds: start), count: count)
         }
         let answer = window.take(request, now: now)
 
         // A refund is stored even if it leaves a count of zero. Otherwise, the next caller would restore the count that it last saw.
         let isChanged = request.isRefund || (answer.isAllowed && request.cost > 0)
         // The entry must last as long as the window. It does not if it was evicted, or if a deploy has made the period longer.
-        let outlastsEntry = window.count > 0 && (stored?.ttlMilliseconds ?? 0) < answer.millisecondsLeft
+        let outlastsEntry = window.count > 0 && (stored?.ttl?.span ?? .zero) < answer.timeLeft
         guard isChanged || outlastsEntry else {
             return (answer, nil)
         }
 
         var buffer = ByteBufferAllocator().buffer(capacity: encodedSize)
-        buffer.writeMultipleIntegers(window.start, window.count)
+        buffer.writeMultipleIntegers(window.start.milliseconds, window.count)
         // The store can expire an entry up to one tick early, which would end the window too soon.
-        let ttl = Duration.milliseconds(answer.millisecondsLeft + 2 * Tick.milliseconds)
-        return (answer, .value(buffer, ttl: ttl, isFill: false))
+        let ttl = answer.timeLeft + Tick.length * 2
+        return (answer, .value(buffer, ttl: ttl.duration, isFill: false))
     }
 }

@@ -1,24 +1,26 @@
-/// One peer's view of the cluster time, in milliseconds since 1970. It starts at the wall-clock time and then advances with the monotonic
-/// clock, so wall-clock adjustments have no effect. The type reads no clock itself, and takes the time as a parameter.
+/// One peer's view of the cluster time. It starts at the wall-clock time and then advances with the monotonic clock, so wall-clock
+/// adjustments have no effect. The type reads no clock itself, and takes the time as a parameter. It counts in whole milliseconds.
 ///
 /// If two peers' times differ by more than 10 s, one peer adopts the other's time (storage.md, "Stamps and clocks"). Moving the time
 /// forwards only makes some entries expire early. To move it backwards, a peer needs a new ID and an empty store, because old stamps would
 /// beat new writes.
 package struct ClusterTime: Sendable {
     /// Two peers agree on the time if their times differ by at most this much.
-    package static let offsetMillisecondsMax: UInt64 = 10_000
+    package static var offsetMax: TimeSpan { .seconds(10) }
     /// A peer that is alone counts as a newcomer for this long after it starts. A newcomer adopts an existing cluster's time at once.
-    private static let newcomerMilliseconds: Int64 = 60_000
+    private static let newcomerPeriod = TimeSpan.seconds(60)
     /// Only peers that were seen within this interval count towards ``weight(members:at:)``.
-    package static let recentContactNanoseconds: Int64 = 20_000_000_000
+    package static let recentContactWindow = TimeSpan.seconds(20)
     /// The most that this peer's time can advance in response to a single frame from another peer.
-    private static let stepMillisecondsMax: Int64 = 10
+    private static var stepMax: TimeSpan { .milliseconds(10) }
+    /// A peer that is behind catches up by at most the elapsed time divided by this number.
+    private static let catchUpDivisor = 1000
     /// An established peer adopts another peer's time only after the two have disagreed for this long. This delay must be longer than
-    /// `recentContactNanoseconds`. During that interval, a peer that resumes from a pause still counts the members that it saw before the
+    /// `recentContactWindow`. During that interval, a peer that resumes from a pause still counts the members that it saw before the
     /// pause. Its ``weight(members:at:)`` is then too high, so without the delay it could impose a wrong time.
-    private static let disagreementMilliseconds: Int64 = 30_000
+    private static let adoptionDelay = TimeSpan.seconds(30)
     /// This peer forgets a disagreement if the disagreeing peer sends no handshake for this long. A rejected peer reconnects after 5 s.
-    private static let disagreementTimeoutMilliseconds: Int64 = 20_000
+    private static let disagreementTimeout = TimeSpan.seconds(20)
 
     /// The result of comparing this peer's time with the time that another peer sent in its handshake (its hello).
     package enum HandshakeResult: Hashable, Sendable {
@@ -30,58 +32,65 @@ package struct ClusterTime: Sendable {
         case mustRestart
     }
 
-    private var hybridClock = HybridLogicalClock()
-    /// The milliseconds to add to the monotonic time to get the cluster time.
-    package private(set) var offset: Int64
-    /// The peer's start time, in monotonic milliseconds.
-    private let startedAt: Int64
-    /// When this peer's time last advanced towards another peer's time, in monotonic milliseconds.
-    private var lastAdjustedAt: Int64
-    /// The peer that disagrees about the time. `since` and `last` are the first and latest disagreements, in monotonic milliseconds.
-    private var disagreement: (peer: PeerID, since: Int64, last: Int64)?
-    /// The offset that `restart(at:)` will adopt.
-    private var nextOffset: Int64?
-
-    package init(now nanoseconds: Int64, wallMilliseconds: UInt64, ageMilliseconds: Int64 = 0) {
-        let now = nanoseconds / 1_000_000
-        self.init(offset: Int64(clamping: wallMilliseconds) &- now, startedAt: now &- ageMilliseconds, now: now)
+    /// A series of handshakes in which one peer's time was too far from this peer's.
+    private struct Disagreement {
+        let peer: PeerID
+        let firstSeenAt: MonotonicTime
+        var lastSeenAt: MonotonicTime
     }
 
-    private init(offset: Int64, startedAt: Int64, now: Int64) {
+    private var hybridClock = HybridLogicalClock()
+    /// Converts the monotonic time to the cluster time.
+    package private(set) var offset: ClockOffset
+    private let startedAt: MonotonicTime
+    /// When this peer's time last advanced towards another peer's time.
+    private var lastAdjustedAt: MonotonicTime
+    private var disagreement: Disagreement?
+    /// The offset that `restart(at:)` will adopt.
+    private var nextOffset: ClockOffset?
+
+    /// - Parameter age: How long the peer has been running already.
+    package init(now: MonotonicTime, wall: WallTime, age: TimeSpan = .zero) {
+        self.init(offset: ClockOffset(of: wall, at: now), startedAt: now.roundedDownToMilliseconds - age, now: now)
+    }
+
+    private init(offset: ClockOffset, startedAt: MonotonicTime, now: MonotonicTime) {
         self.offset = offset
         self.startedAt = startedAt
-        lastAdjustedAt = now
+        lastAdjustedAt = now.roundedDownToMilliseconds
     }
 
     // MARK: Readings
 
     @inline(__always)
-    private func milliseconds(at nanoseconds: Int64) -> UInt64 {
-        UInt64(max(0, nanoseconds / 1_000_000 &+ offset))
+    private func time(at now: MonotonicTime) -> WallTime {
+        offset.time(at: now)
     }
 
     /// Returns the current reading of the hybrid logical clock, without advancing it.
-    package func reading(at now: Int64) -> UInt64 {
-        hybridClock.reading(wallMilliseconds: milliseconds(at: now))
+    package func reading(at now: MonotonicTime) -> ClockReading {
+        hybridClock.reading(at: time(at: now))
     }
 
     /// Returns a new reading that is higher than `clock` and all earlier readings of this peer.
-    package mutating func nextReading(above clock: UInt64, at now: Int64) -> UInt64 {
-        hybridClock.nextReading(above: clock, wallMilliseconds: milliseconds(at: now))
+    package mutating func nextReading(above clock: ClockReading, at now: MonotonicTime) -> ClockReading {
+        hybridClock.nextReading(above: clock, at: time(at: now))
     }
 
     /// Advances the time by the duration of a machine suspension, because the monotonic clock stops while the machine is suspended.
-    package mutating func addSuspendedTime(milliseconds: Int64) {
-        offset &+= milliseconds
+    package mutating func addSuspendedTime(_ suspension: TimeSpan) {
+        offset.advance(by: suspension)
     }
 
     // MARK: Other peers
 
     /// Returns this peer's weight in a disagreement about the time. The peer with the lower weight adopts the other peer's time. The weight
     /// is the number of peers that share this peer's time, or 0 if this peer is a newcomer.
-    /// - Parameter members: The number of peers seen within ``recentContactNanoseconds``, including this one, or 0 for an observer.
-    package func weight(members: Int, at now: Int64) -> Int {
-        members == 1 && now / 1_000_000 &- startedAt < Self.newcomerMilliseconds ? 0 : members
+    /// - Parameter members: The number of peers seen within ``recentContactWindow``, including this one, or 0 for an observer.
+    package func weight(members: Int, at now: MonotonicTime) -> Int {
+        let age = now.roundedDownToMilliseconds - startedAt
+        let isNewcomer = members == 1 && age < Self.newcomerPeriod
+        return isNewcomer ? 0 : members
     }
 
     /// Merges the clock reading of a received frame. An old reading is accepted, because the frame may have been delayed.
@@ -89,89 +98,118 @@ package struct ClusterTime: Sendable {
     /// If this peer is behind, it catches up by at most 1 ms per second. That is enough to correct normal drift, but too little for a fast
     /// clock to drag the cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
     /// - Returns: `false`, without changing anything, if the reading is too far ahead.
-    package mutating func merge(_ reading: UInt64, at now: Int64) -> Bool {
-        let local = milliseconds(at: now)
-        let milliseconds = now / 1_000_000
-        guard hybridClock.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
-        let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: local)
-        let step = min(ahead, (milliseconds &- lastAdjustedAt) / 1000, Self.stepMillisecondsMax)
-        if step > 0 {
-            offset = offset &+ step
-            lastAdjustedAt = milliseconds
+    package mutating func merge(_ reading: ClockReading, at now: MonotonicTime) -> Bool {
+        let local = time(at: now)
+        let isAccepted = hybridClock.merge(reading, at: local, offsetMax: Self.offsetMax)
+        guard isAccepted else { return false }
+
+        if reading.time > local {
+            catchUp(byAtMost: reading.time - local, at: now.roundedDownToMilliseconds)
         }
         return true
+    }
+
+    private mutating func catchUp(byAtMost lag: TimeSpan, at now: MonotonicTime) {
+        let allowance = (now - lastAdjustedAt) / Self.catchUpDivisor
+        let step = min(lag, allowance.roundedDownToMilliseconds, Self.stepMax)
+        guard step > .zero else { return }
+        offset.advance(by: step)
+        lastAdjustedAt = now
     }
 
     /// Compares this time with the one in another peer's hello.
     /// - Parameters:
     ///   - remoteWeight: The other peer's ``weight(members:at:)``.
     ///   - members: The member count, as for ``weight(members:at:)``.
-    ///   - delay: The longest time that the hello may have been in transit, in milliseconds.
-    ///   - wall: Returns this machine's wall-clock time, in milliseconds since 1970.
+    ///   - delay: The longest time that the hello may have been in transit.
+    ///   - wall: Returns this machine's wall-clock time.
     package mutating func handleHello(
-        _ peer: PeerID,
-        _ reading: UInt64,
+        from peer: PeerID,
+        reading: ClockReading,
         weight remoteWeight: Int,
         members: Int,
-        delay: UInt64 = 0,
-        at now: Int64,
-        wall: () -> UInt64
+        delay: TimeSpan = .zero,
+        at now: MonotonicTime,
+        wall: () -> WallTime
     ) -> HandshakeResult {
-        let local = milliseconds(at: now)
-        let remote = HybridLogicalClock.milliseconds(of: reading)
-        let localWeight = weight(members: members, at: now)
-        let isAhead = Self.exceedsMaxOffset(remote, above: local)
-        let isBehind = Self.exceedsMaxOffset(local, above: remote &+ delay)
-        guard remote > 0, isAhead || isBehind else {
+        let remote = reading.time
+        let skew = Skew(of: remote, delay: delay, from: time(at: now))
+        let hasTime = remote > .distantPast
+        guard hasTime, skew != .tolerable else {
             _ = merge(reading, at: now)
             return .accepted
         }
-        func wallAgrees() -> Bool {
-            let wall = wall()
-            return !Self.exceedsMaxOffset(remote, above: wall) && !Self.exceedsMaxOffset(wall, above: remote &+ delay)
-        }
+
+        let localWeight = weight(members: members, at: now)
+        let shouldAdopt: Bool
         if localWeight == 0 {
             // If both peers have just started, the peer that is behind adopts the later time, because moving forwards loses no data.
-            if remoteWeight > 0 || isAhead {
-                return adoptTime(to: remote, at: now)
+            shouldAdopt = remoteWeight > 0 || skew == .ahead
+        } else {
+            let isPersistent = recordDisagreement(with: peer, at: now.roundedDownToMilliseconds)
+            if isPersistent, remoteWeight == localWeight {
+                // This machine's wall clock breaks the tie.
+                shouldAdopt = Skew(of: remote, delay: delay, from: wall()) == .tolerable
+            } else {
+                shouldAdopt = isPersistent && remoteWeight > localWeight
             }
-        } else if hasPersistentDisagreement(peer, at: now), remoteWeight > localWeight || remoteWeight == localWeight && wallAgrees() {
-            return adoptTime(to: remote, at: now)
         }
+        if shouldAdopt {
+            return adopt(remote, at: now)
+        }
+
         // Accept a remote peer that has just started and is behind. That peer will adopt the local time when it reads the local hello.
-        return remoteWeight == 0 && isBehind ? .accepted : .rejected
+        let willRemoteAdopt = remoteWeight == 0 && skew == .behind
+        return willRemoteAdopt ? .accepted : .rejected
     }
 
     /// Moves the time backwards after a handshake returned `.mustRestart`. The peer must have a new ID and an empty store.
     /// - Returns: Whether a restart was pending. If so, new readings may be lower than earlier readings.
-    package mutating func restart(at now: Int64) -> Bool {
+    package mutating func restart(at now: MonotonicTime) -> Bool {
         guard let nextOffset else { return false }
-        self = ClusterTime(offset: nextOffset, startedAt: startedAt, now: now / 1_000_000)
+        self = ClusterTime(offset: nextOffset, startedAt: startedAt, now: now)
         return true
     }
 
-    private mutating func adoptTime(to remote: UInt64, at now: Int64) -> HandshakeResult {
-        let offset = Int64(clamping: remote) &- now / 1_000_000
-        guard offset > self.offset else {
-            nextOffset = offset
+    private mutating func adopt(_ remote: WallTime, at now: MonotonicTime) -> HandshakeResult {
+        let remoteOffset = ClockOffset(of: remote, at: now)
+        guard remoteOffset > offset else {
+            nextOffset = remoteOffset
             return .mustRestart
         }
-        self.offset = offset
+        offset = remoteOffset
         return .accepted
     }
 
-    private mutating func hasPersistentDisagreement(_ peer: PeerID, at nanoseconds: Int64) -> Bool {
-        let now = nanoseconds / 1_000_000
-        guard let disagreement, now &- disagreement.last <= Self.disagreementTimeoutMilliseconds else {
-            self.disagreement = (peer, now, now)
+    /// Records a disagreement, unless one with another peer is in progress. Returns whether it has lasted for ``adoptionDelay``.
+    private mutating func recordDisagreement(with peer: PeerID, at now: MonotonicTime) -> Bool {
+        guard let current = disagreement, now - current.lastSeenAt <= Self.disagreementTimeout else {
+            disagreement = Disagreement(peer: peer, firstSeenAt: now, lastSeenAt: now)
             return false
         }
-        guard disagreement.peer == peer else { return false }
-        self.disagreement?.last = now
-        return now &- disagreement.since >= Self.disagreementMilliseconds
+        guard current.peer == peer else { return false }
+        disagreement?.lastSeenAt = now
+        return now - current.firstSeenAt >= Self.adoptionDelay
     }
+}
 
-    private static func exceedsMaxOffset(_ one: UInt64, above other: UInt64) -> Bool {
-        one > other && one - other > offsetMillisecondsMax
+extension ClusterTime {
+    /// How another peer's time relates to a local time.
+    private enum Skew {
+        case tolerable
+        case ahead
+        case behind
+
+        /// - Parameter delay: How long ago the other peer may have read its time.
+        init(of remote: WallTime, delay: TimeSpan, from local: WallTime) {
+            let latestRemote = remote + delay
+            if remote - local > ClusterTime.offsetMax {
+                self = .ahead
+            } else if local - latestRemote > ClusterTime.offsetMax {
+                self = .behind
+            } else {
+                self = .tolerable
+            }
+        }
     }
 }

@@ -1,13 +1,13 @@
 /// The bucket boundaries of a latency histogram, for metrics.
 package struct DurationBuckets: Sendable {
     /// The upper bounds in ascending order. An additional bucket counts the durations above the last bound.
-    package let nanoseconds: [Int64]
+    package let bounds: [TimeSpan]
     /// The bounds in seconds, formatted for the Prometheus label `le`.
     package let labels: [String]
 
     init(microseconds: [Int64]) {
-        nanoseconds = microseconds.map { $0 * 1000 }
-        labels = microseconds.map { "\(Double($0) / 1_000_000)" } + ["+Inf"]
+        bounds = microseconds.map { .microseconds($0) }
+        labels = bounds.map { "\($0.seconds)" } + ["+Inf"]
     }
 
     /// The buckets for operations and remote calls. Durations range from 0.1 ms within a data centre to 10 s for a slow load.
@@ -17,10 +17,10 @@ package struct DurationBuckets: Sendable {
         microseconds: [5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000])
     package static let delays = DurationBuckets(microseconds: [1000, 5000, 20_000, 50_000, 100_000, 200_000, 500_000, 2_000_000])
 
-    /// Returns the bucket for a duration in nanoseconds. A linear search is enough, because most durations are in the first buckets.
-    package func index(of duration: Int64) -> Int {
+    /// Returns the bucket for a duration. A linear search is enough, because most durations are in the first buckets.
+    package func index(of duration: TimeSpan) -> Int {
         var index = 0
-        while index < nanoseconds.count, duration > nanoseconds[index] {
+        while index < bounds.count, duration > bounds[index] {
             index += 1
         }
         return index
@@ -35,14 +35,14 @@ extension [UInt64] {
         guard total > 0, count == buckets.labels.count else { return nil }
         let rank = fraction * Double(total)
         var countBelow = 0.0
-        for (index, bound) in buckets.nanoseconds.enumerated() {
+        for (index, bound) in buckets.bounds.enumerated() {
             let countInBucket = Double(self[index])
             if countInBucket > 0, countBelow + countInBucket >= rank {
-                let lower = index == 0 ? 0 : Double(buckets.nanoseconds[index - 1])
-                return lower + (Double(bound) - lower) * (rank - countBelow) / countInBucket
+                let lower = index == 0 ? 0 : Double(buckets.bounds[index - 1].nanoseconds)
+                return lower + (Double(bound.nanoseconds) - lower) * (rank - countBelow) / countInBucket
             }
             countBelow += countInBucket
         }
-        return buckets.nanoseconds.last.map(Double.init)
+        return buckets.bounds.last.map { Double($0.nanoseconds) }
     }
 }

@@ -1,60 +1,36 @@
 /// The current time, as passed to a state machine. It has a monotonic time for timers, and a hybrid logical clock reading for records.
+///
+/// Comparisons and arithmetic use only the monotonic time. They work with `Duration`, like the state machines' configurations.
 @usableFromInline
 package struct Instant: Hashable, Comparable, Sendable {
-    /// The monotonic time since an arbitrary origin.
-    @usableFromInline package var nanoseconds: Int64
-    /// The reading of the hybrid logical clock (see ``Stamp/clock``).
-    @usableFromInline package var hlc: UInt64
+    @usableFromInline package var monotonic: MonotonicTime
+    @usableFromInline package var reading: ClockReading
 
-    @inlinable package init(nanoseconds: Int64, hlc: UInt64 = 0) {
-        self.nanoseconds = nanoseconds
-        self.hlc = hlc
+    @inlinable package init(monotonic: MonotonicTime, reading: ClockReading = .zero) {
+        self.monotonic = monotonic
+        self.reading = reading
     }
 
-    /// The time of the ``hlc`` reading, in milliseconds since 1970.
-    @inlinable package var clusterMilliseconds: UInt64 { HybridLogicalClock.milliseconds(of: hlc) }
+    package static let zero = Instant(monotonic: .zero)
 
-    package static let zero = Instant(nanoseconds: 0)
-
-    /// Adds a duration to the monotonic time, and saturates on overflow. The `hlc` reading is unchanged.
+    /// Adds a duration to the monotonic time, and saturates on overflow. The reading is unchanged.
     @inlinable package static func + (instant: Instant, duration: Duration) -> Instant {
-        let (sum, overflow) = instant.nanoseconds.addingReportingOverflow(duration.nanosecondsSaturating)
-        return Instant(nanoseconds: overflow ? .max : sum, hlc: instant.hlc)
+        Instant(monotonic: instant.monotonic + TimeSpan(duration), reading: instant.reading)
     }
 
-    @inlinable package static func - (left: Instant, right: Instant) -> Duration {
-        let (difference, overflow) = left.nanoseconds.subtractingReportingOverflow(right.nanoseconds)
-        return .nanoseconds(overflow ? .max : difference)
+    @inlinable package static func - (end: Instant, start: Instant) -> Duration {
+        (end.monotonic - start.monotonic).duration
     }
 
     @inlinable package static func < (left: Instant, right: Instant) -> Bool {
-        left.nanoseconds < right.nanoseconds
+        left.monotonic < right.monotonic
     }
 
     @inlinable package static func == (left: Instant, right: Instant) -> Bool {
-        left.nanoseconds == right.nanoseconds
+        left.monotonic == right.monotonic
     }
 
     @inlinable package func hash(into hasher: inout Hasher) {
-        hasher.combine(nanoseconds)
-    }
-}
-
-extension Duration {
-    /// The duration in nanoseconds, clamped to ±`Int64.max`.
-    @inlinable package var nanosecondsSaturating: Int64 {
-        let (seconds, attoseconds) = components
-        let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-        if overflow {
-            return seconds < 0 ? -.max : .max
-        }
-        let (sum, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000)
-        return overflowed ? (seconds < 0 ? -.max : .max) : sum
-    }
-
-    /// The duration in milliseconds, rounded up and clamped to `0...Int64.max`.
-    @inlinable package var millisecondsRoundedUp: Int64 {
-        let nanoseconds = max(0, nanosecondsSaturating)
-        return nanoseconds / 1_000_000 + (nanoseconds % 1_000_000 == 0 ? 0 : 1)
+        hasher.combine(monotonic)
     }
 }

@@ -1,5 +1,11 @@
 /// Shortens TTLs by a pseudorandom amount, so that values that were stored together do not expire together.
 package struct Jitter: Hashable, Sendable {
+    /// The number of binary places in a scaled fraction.
+    private static let fractionBits = 16
+    /// The scaled fraction that stands for 1.
+    private static let whole = 1 << fractionBits
+    private static let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
+
     /// The largest fraction by which a TTL is shortened, in units of 1/65,536.
     package let scaledFraction: UInt64
 
@@ -7,20 +13,25 @@ package struct Jitter: Hashable, Sendable {
 
     /// Creates a jitter from a fraction, which is clamped to `0..<1`.
     package init(_ fraction: Double) {
-        self.init(scaledFraction: UInt64(max(0, min(fraction, 1)) * 65_536))
+        let clamped = max(0, min(fraction, 1))
+        self.init(scaledFraction: UInt64(clamped * Double(Self.whole)))
     }
 
     /// Creates a jitter from a fraction in units of 1/65,536, which is capped at 65,535.
     package init(scaledFraction: UInt64) {
-        self.scaledFraction = min(scaledFraction, 65_535)
+        self.scaledFraction = min(scaledFraction, UInt64(Self.whole - 1))
     }
 
     /// Shortens `ttl` by a pseudorandom fraction below ``scaledFraction``. The key's `hash` and the write's approximate time are the seed.
-    package func shorten(_ ttl: Duration, hash: UInt64, clock: UInt64) -> Duration {
+    package func shorten(_ ttl: Duration, hash: UInt64, clock: ClockReading) -> Duration {
         guard scaledFraction > 0 else { return ttl }
-        var random = SplitMix64(seed: hash ^ clock)
-        let (seconds, attoseconds) = (ttl / 65_536 * Int((scaledFraction * (random.next() >> 48)) >> 16)).components
+        var random = SplitMix64(seed: hash ^ clock.rawValue)
+        let randomFraction = random.next() >> (UInt64.bitWidth - Self.fractionBits)
+        let chosenFraction = (scaledFraction * randomFraction) >> Self.fractionBits
+        let reduction = ttl / Self.whole * Int(chosenFraction)
+
         // Subtract whole milliseconds. A request would round a fractional TTL up, so the entry would expire later on the replica.
-        return ttl - .seconds(seconds) - .milliseconds(attoseconds / 1_000_000_000_000_000)
+        let (seconds, attoseconds) = reduction.components
+        return ttl - .seconds(seconds) - .milliseconds(attoseconds / Self.attosecondsPerMillisecond)
     }
 }

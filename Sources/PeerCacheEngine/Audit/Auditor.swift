@@ -9,7 +9,7 @@ package final class Auditor: Sendable {
         package var checked = 0
         package var stale = 0
         /// The age of the oldest stale entry when it was found.
-        package var oldestMilliseconds: UInt64 = 0
+        package var oldestAge = TimeSpan.zero
     }
 
     private struct Suspect: Sendable {
@@ -18,8 +18,8 @@ package final class Auditor: Sendable {
         /// The result of the latest load.
         var source: AuditedEntry
         let placement: UInt64
-        /// The time of the next load, in milliseconds since 1970.
-        var dueAt: UInt64
+        /// The time of the next load.
+        var dueAt: WallTime
         var retriesLeft = Auditor.retriesMax
     }
 
@@ -34,7 +34,7 @@ package final class Auditor: Sendable {
     }
 
     private struct State {
-        var lastRoundAt: UInt64 = 0
+        var lastRoundAt = WallTime.distantPast
         var isRunning = false
         /// The cell of the sampler at which the next sample begins.
         var cursor = 0
@@ -43,19 +43,19 @@ package final class Auditor: Sendable {
         /// The suspects, ordered by `dueAt`.
         var suspects: [Suspect] = []
         /// The summaries of the last hour's ten-minute periods, oldest first.
-        var periods: [(number: UInt64, summary: Summary)] = []
+        var periods: [(start: WallTime, summary: Summary)] = []
     }
 
     /// The most keys per round. It also limits the number of suspects.
     package static let keysMax = AuditSampler.keysMax
     /// No further keys are checked while the suspects' source values take up this many bytes.
     private static let suspectBytesMax = 4 * 1024 * 1024
-    private static let periodMilliseconds: UInt64 = 600_000
-    private static let periodCount: UInt64 = 6
+    private static let periodLength = TimeSpan.seconds(600)
+    private static let periodCount = 6
     /// How often a suspect is checked again because its source has changed since the previous load.
     private static let retriesMax = 3
     /// This exceeds a second, so that a value that contains the time in seconds never appears to be stable.
-    private static let retryDelay = Duration.milliseconds(1_100)
+    private static let retryDelay = TimeSpan.milliseconds(1_100)
 
     private let schedule: AuditSchedule
     private let sampler: AuditSampler
@@ -91,22 +91,23 @@ package final class Auditor: Sendable {
         self.invalidator = invalidator
     }
 
-    /// Returns the results of about the hour before `now`, which is in milliseconds since 1970.
-    package func summary(now: UInt64) -> Summary {
-        let currentPeriod = now / Self.periodMilliseconds
+    /// Returns the results of about the hour before `now`.
+    package func summary(now: WallTime) -> Summary {
+        let currentStart = now.roundedDown(toMultipleOf: Self.periodLength)
+        let window = Self.periodLength * Self.periodCount
         let periods = state.withLock(\.periods)
         var total = Summary()
-        for (number, summary) in periods where number + Self.periodCount > currentPeriod {
+        for (start, summary) in periods where start + window > currentStart {
             total.checked += summary.checked
             total.stale += summary.stale
-            total.oldestMilliseconds = max(total.oldestMilliseconds, summary.oldestMilliseconds)
+            total.oldestAge = max(total.oldestAge, summary.oldestAge)
         }
         return total
     }
 
     /// Starts the checks that are due, unless earlier checks are still running. Called every 100 ms.
     func tick() {
-        let now = cluster.milliseconds
+        let now = cluster.time
         let work = state.withLock { takeDueWork(from: &$0, now: now) }
         guard let work else { return }
         let task = cluster.tasks.start { await self.run(work) }
@@ -116,15 +117,16 @@ package final class Auditor: Sendable {
     }
 
     /// Returns the checks that are due and marks them as running, or returns `nil` if there is nothing to start.
-    private func takeDueWork(from state: inout State, now: UInt64) -> Work? {
+    private func takeDueWork(from state: inout State, now: WallTime) -> Work? {
         guard !state.isRunning else { return nil }
         var work = Work(suspects: Array(state.suspects.prefix { $0.dueAt <= now }))
         state.suspects.removeFirst(work.suspects.count)
 
-        // Subtract with overflow, so that a round also starts if the clock has moved backwards.
-        let sinceLastRound = now &- state.lastRoundAt
+        // A round also starts if the clock has moved backwards.
+        let clockMovedBack = now < state.lastRoundAt
+        let sinceLastRound = now - state.lastRoundAt
         var sweeps = false
-        if sinceLastRound >= UInt64(schedule.interval.millisecondsRoundedUp) {
+        if clockMovedBack || sinceLastRound >= TimeSpan(schedule.interval) {
             state.lastRoundAt = now
             // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
             sweeps = dependencyNode.hasDependents
@@ -174,11 +176,11 @@ package final class Auditor: Sendable {
         guard let source = try? await comparer.readSource(key) else { return }
 
         statistics.counters.add(.audits)
-        let now = cluster.milliseconds
+        let now = cluster.time
         updateSummary(now: now) { $0.checked += 1 }
         guard comparer.differs(entry, from: source) else { return }
         let grace = schedule.grace + (cache.hasLaggingSource ? cache.options.sourceLag : .zero)
-        let dueAt = now + UInt64(grace.millisecondsRoundedUp)
+        let dueAt = now + TimeSpan(grace).roundedUpToMilliseconds
         enqueue(Suspect(key: key, stamp: entry.stamp, source: source, placement: placement, dueAt: dueAt))
     }
 
@@ -212,7 +214,7 @@ package final class Auditor: Sendable {
         } else if suspect.retriesLeft > 0 {
             var retry = suspect
             retry.source = source
-            retry.dueAt = cluster.milliseconds + UInt64(Self.retryDelay.millisecondsRoundedUp)
+            retry.dueAt = cluster.time + Self.retryDelay
             retry.retriesLeft -= 1
             enqueue(retry)
         } else {
@@ -233,27 +235,27 @@ package final class Auditor: Sendable {
     }
 
     private func removeStale(_ entry: AuditedEntry, of key: HashedKey) async {
-        let age = cluster.ageMilliseconds(of: entry.stamp)
+        let age = cluster.age(of: entry.stamp)
         await invalidator.invalidate(key.bytes)
-        updateSummary(now: cluster.milliseconds) { summary in
+        updateSummary(now: cluster.time) { summary in
             summary.stale += 1
-            summary.oldestMilliseconds = max(summary.oldestMilliseconds, age)
+            summary.oldestAge = max(summary.oldestAge, age)
         }
         cluster.logger.warning(
             "Audit removed a cached value that differed from the data source; invalidate the key wherever its data changes",
             metadata: [
                 LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(comparer.describe(key))",
-                LogKey.reason.rawValue: "cached \(age / 1000) s ago",
+                LogKey.reason.rawValue: "cached \(age / .seconds(1)) s ago",
             ]
         )
         statistics.counters.add(.auditStale)
     }
 
-    private func updateSummary(now: UInt64, _ change: (inout Summary) -> Void) {
+    private func updateSummary(now: WallTime, _ change: (inout Summary) -> Void) {
         state.withLock { state in
-            let number = now / Self.periodMilliseconds
-            if state.periods.last?.number != number {
-                state.periods = state.periods.suffix(Int(Self.periodCount)) + [(number, Summary())]
+            let start = now.roundedDown(toMultipleOf: Self.periodLength)
+            if state.periods.last?.start != start {
+                state.periods = state.periods.suffix(Self.periodCount) + [(start, Summary())]
             }
             change(&state.periods[state.periods.count - 1].summary)
         }

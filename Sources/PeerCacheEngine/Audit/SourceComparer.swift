@@ -82,7 +82,7 @@ package final class SourceComparer: Sendable {
         guard let loader = cache.loader else { return nil }
         let stamp = cluster.makeStamp(above: .zero)
         let source = Lock<AuditedEntry?>(nil)
-        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, placement: stamp.clock)
+        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, placement: stamp.clock.rawValue)
         let miss = SingleFlight.Miss(key: loadKey, lease: stamp, latestKnownStamp: .zero) { [cluster, name = cache.name] _ in
             do {
                 let result = try await LoadContext(depth: 1).run {

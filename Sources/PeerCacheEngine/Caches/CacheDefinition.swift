@@ -37,7 +37,7 @@ package protocol CacheSettings: Sendable {
     var loadTimeout: Duration { get }
     var refreshAt: Double? { get }
     var staleFor: Duration { get }
-    var staleWindowTicks: UInt32 { get }
+    var staleWindow: TickSpan { get }
     var softTimeout: Duration? { get }
     var absentFor: Duration { get }
     var sourceLag: Duration { get }

@@ -1,8 +1,5 @@
 /// A cache's identity and options, and the facts that follow from them. It holds no entries and calls no other component.
 package final class CacheDescriptor: Sendable {
-    /// The limit for ``nearMilliseconds``, which lets it be added to a time without overflowing.
-    private static let nearMillisecondsMax: UInt64 = 1 << 47
-
     package let name: String
     package let nameBytes: [UInt8]
     package let index: CacheIndex
@@ -22,12 +19,12 @@ package final class CacheDescriptor: Sendable {
     package let quorumSizes: QuorumSizes?
     /// Whether the near cache is used. It is off after a failed registration, because existing entries may have a different value type.
     package let usesNear: Bool
-    /// The cache's `nearFor`.
-    let nearMilliseconds: UInt64
+    /// The cache's `nearFor`, rounded up to whole milliseconds. It is zero if the cache has no near cache.
+    let nearFor: TimeSpan
     /// Whether values are mutable objects, in which case each reader gets its own instance.
     package let copiesObjects: Bool
-    /// The stale window: how long a value is kept after it expires, in store ticks of 64 ms.
-    package let staleWindow: UInt32
+    /// The stale window: how long a value is kept after it expires.
+    package let staleWindow: TickSpan
     /// The point in a value's lifetime after which a read triggers a refresh, or `nil` if values are not refreshed.
     let refreshPoint: RefreshPoint?
     package let jitter: Jitter
@@ -57,9 +54,9 @@ package final class CacheDescriptor: Sendable {
         ackedBy = options.ackedBy
         quorumSizes = definition.votes?.quorumSizes
         usesNear = failure == nil && options.effectiveNearFor > .zero
-        nearMilliseconds = usesNear ? min(UInt64(options.effectiveNearFor.millisecondsRoundedUp), Self.nearMillisecondsMax) : 0
+        nearFor = usesNear ? TimeSpan(options.effectiveNearFor).roundedUpToMilliseconds : .zero
         copiesObjects = types.hasObjects && !options.sharesObjects
-        staleWindow = options.staleWindowTicks
+        staleWindow = options.staleWindow
         jitter = Jitter(options.ttlJitter)
         remoteLoadTimeout = RequestTimeout(max(requestTimeout, options.loadTimeout + .seconds(1)))
         hasBackingStore = definition.backingStore != nil
@@ -68,7 +65,7 @@ package final class CacheDescriptor: Sendable {
         requiresResponse = Atomic(options.throwsIfUnreachable)
 
         if let loader = definition.loader {
-            let keepsOldValues = options.staleWindowTicks > 0 || options.refreshAt != nil
+            let keepsOldValues = options.staleWindow > .zero || options.refreshAt != nil
             let cachesAbsences = loader.returnsLoaded || options.absentFor > .zero
             mayServeStale = keepsOldValues || cachesAbsences
             refreshPoint = options.refreshAt.map { RefreshPoint($0) }

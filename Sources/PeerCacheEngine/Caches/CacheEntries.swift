@@ -69,13 +69,13 @@ package final class CacheEntries: Sendable {
     }
 
     private func makeFoundValue(_ bytes: ByteBuffer, tags: ValueTags, info: EntryInfo) -> FoundValue {
-        let left = millisecondsLeft(info)
-        return FoundValue(bytes: bytes, stamp: info.stamp, ttlMilliseconds: left, source: .own, isExpired: left == 0, tags: tags)
+        let left = timeLeft(info)
+        return FoundValue(bytes: bytes, stamp: info.stamp, ttl: left, source: .own, isExpired: left == .zero, tags: tags)
     }
 
     /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.
-    package func millisecondsLeft(_ info: EntryInfo) -> UInt64? {
-        cluster.millisecondsLeft(info.withoutStaleWindow(cache.staleWindow).expiry)
+    package func timeLeft(_ info: EntryInfo) -> TimeToLive? {
+        cluster.timeLeft(until: info.withoutStaleWindow(cache.staleWindow).expiry)
     }
 
     /// Like ``storedValue(_:)``, but copies a large value directly into its final buffer.
@@ -167,9 +167,9 @@ package final class CacheEntries: Sendable {
 
     /// Returns the value's full TTL, which is its age plus its remaining TTL.
     package func ttl(of found: FoundValue) -> Duration? {
-        let age = cluster.ageMilliseconds(of: found.stamp)
-        guard let remaining = found.ttlMilliseconds else { return nil }
-        return Duration(milliseconds: remaining &+ age)
+        let age = TimeToLive(roundingDown: cluster.age(of: found.stamp))
+        guard let remaining = found.ttl else { return nil }
+        return TimeToLive(milliseconds: remaining.milliseconds &+ age.milliseconds).duration
     }
 
     /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
@@ -193,15 +193,15 @@ package final class CacheEntries: Sendable {
     /// Returns the cached absence or the value in the local store, even if the value has expired.
     package func cachedResult(_ key: HashedKey) -> LoadResult? {
         if let ttl = cachedAbsenceTTL(key) {
-            return .absent(ttlMilliseconds: ttl)
+            return .absent(ttl: ttl)
         }
         return storedValue(key, orExpired: true).map { .value($0) }
     }
 
-    /// Returns the remaining TTL of the key's cached absence in milliseconds, or `nil` if no absence is cached.
-    func cachedAbsenceTTL(_ key: HashedKey) -> UInt64? {
+    /// Returns the remaining TTL of the key's cached absence, or `nil` if no absence is cached.
+    func cachedAbsenceTTL(_ key: HashedKey) -> TimeToLive? {
         guard let info = key.withView(storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
-        return cluster.millisecondsLeft(info.expiry)
+        return cluster.timeLeft(until: info.expiry)
     }
 
     /// Gives a value that was just stored the TTL of its entry, which ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)`` may have
@@ -209,9 +209,9 @@ package final class CacheEntries: Sendable {
     package func adoptStoredTTL(_ loaded: inout FoundValue, of key: HashedKey) {
         guard cache.hasLaggingSource, loaded.isStored else { return }
         if let info = key.withView(storedInfo), info.stamp == loaded.stamp {
-            loaded.ttlMilliseconds = millisecondsLeft(info)
+            loaded.ttl = timeLeft(info)
         } else {
-            loaded.ttlMilliseconds = 0
+            loaded.ttl = .zero
         }
     }
 

@@ -56,8 +56,7 @@ package final class BatchWriter: Sendable {
         let pairs: [Pair]
         let ttl: Duration?
         let jitter: Jitter
-        /// In monotonic nanoseconds.
-        let deadline: Int64
+        let deadline: MonotonicTime
 
         var isRemoval: Bool { pairs[0].value == nil }
     }
@@ -96,7 +95,7 @@ package final class BatchWriter: Sendable {
     ///   - jitter: The jitter by which each value's TTL is shortened.
     ///   - start: The monotonic time at which the call began.
     /// - Throws: The first error. Other pairs may have been written.
-    package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
+    package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: MonotonicTime) async throws {
         let write = BatchWrite(pairs: pairs, ttl: ttl, jitter: jitter, deadline: deadline(of: pairs, since: start))
         let unwritten = await writeInBatches(write)
         do {
@@ -110,7 +109,7 @@ package final class BatchWriter: Sendable {
 
     /// Like `writeMany`, but a failure affects only its own pair.
     /// - Returns: The error for each pair, or `nil` where the write succeeded.
-    package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
+    package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: MonotonicTime) async -> [(any Error)?] {
         let write = BatchWrite(pairs: pairs, ttl: ttl, jitter: .none, deadline: deadline(of: pairs, since: start))
         let unwritten = await writeInBatches(write)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
@@ -133,7 +132,7 @@ package final class BatchWriter: Sendable {
         }
     }
 
-    private func deadline(of pairs: [Pair], since start: Int64) -> Int64 {
+    private func deadline(of pairs: [Pair], since start: MonotonicTime) -> MonotonicTime {
         let byteCount = pairs.reduce(0) { $0 + $1.byteCount }
         return cluster.batchDeadline(keyCount: pairs.count, byteCount: byteCount, since: start)
     }

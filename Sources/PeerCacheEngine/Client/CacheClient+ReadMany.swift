@@ -25,7 +25,7 @@ extension CacheClient {
         for (index, result) in results.enumerated() {
             switch result {
             // Only an individual read tells an expired entry from a value that must not be stored.
-            case .cacheable(let value) where value.found.source == .peer && value.found.ttlMilliseconds == 0:
+            case .cacheable(let value) where value.found.source == .peer && value.found.ttl == .zero:
                 results[index] = .unresolved
             // Only an individual read renews an input.
             case .cacheable(let value) where cache.loader != nil && recorder.renewal?.applies(to: value.found) == true:
@@ -41,8 +41,8 @@ extension CacheClient {
         }
     }
 
-    /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.
-    package func readDeadline(keyCount: Int) -> Int64 {
-        cache.loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .max
+    /// Returns the deadline of a read that begins now, or `.distantFuture` if the cache has a loader.
+    package func readDeadline(keyCount: Int) -> MonotonicTime {
+        cache.loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .distantFuture
     }
 }

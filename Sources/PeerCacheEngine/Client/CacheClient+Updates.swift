@@ -2,7 +2,7 @@
 extension CacheClient {
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write, and its errors are rethrown.
     package func change<Result>(_ key: [UInt8], _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
-        let startedAt = ClusterClock.monotonicNanoseconds
+        let startedAt = ClusterClock.monotonicNow
         defer { statistics.metrics.operations.record(.set, since: startedAt) }
         // An error from the application's closure is rethrown unchanged, and does not count as a cache failure.
         var applicationError: (any Error)?
@@ -10,7 +10,7 @@ extension CacheClient {
             var deadline = try await preconditions.prepare(key)
             let key = self.cache.key(key)
             if pendingRemovals.covers(key, of: cache) {
-                deadline = min(deadline, cluster.makeDeadline().nanoseconds)
+                deadline = min(deadline, cluster.makeDeadline().time)
                 _ = try await Deadline.limit(to: deadline) { try await remove(key) }
             }
 

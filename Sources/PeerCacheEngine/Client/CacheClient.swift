@@ -110,7 +110,7 @@ package final class CacheClient: KeyReader {
 
     /// Writes a value. If the value is too large, this removes the key and then throws, so that reads do not return the old value.
     package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> WriteReceipt {
-        let deadline = ClusterClock.monotonicNanoseconds + cluster.callTimeout
+        let deadline = ClusterClock.monotonicNow + cluster.callTimeout
         do {
             try preconditions.checkSize(value)
             statistics.counters.add(.sets)

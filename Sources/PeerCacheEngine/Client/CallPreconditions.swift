@@ -1,7 +1,7 @@
 /// The checks that run before each of the application's operations on a cache.
 package final class CallPreconditions: Sendable {
     /// The least time that a call gets after waiting for the start. A new peer needs a few round trips to take over the key's slot.
-    private static let nanosecondsAfterStartMin: Int64 = 100_000_000
+    private static let timeAfterStartMin = TimeSpan.milliseconds(100)
 
     private let cluster: Cluster
     private let cache: CacheDescriptor
@@ -12,23 +12,23 @@ package final class CallPreconditions: Sendable {
     }
 
     /// Waits until the peer has started. The wait counts against the call's timeout.
-    /// - Returns: The deadline for the rest of the call, to be passed to ``Deadline/limit(to:_:)``, or `.max` if there was no need to wait.
+    /// - Returns: The deadline for the rest of the call, to be passed to ``Deadline/limit(to:_:)``, or `.distantFuture` if there was no need to wait.
     ///   Callers that already have a deadline ignore the result.
     @discardableResult @inline(__always)
-    package func prepare() async throws -> Int64 {
+    package func prepare() async throws -> MonotonicTime {
         if let failure = cache.failure {
             throw failure
         }
         if cluster.lifecycle.isRunning {
-            return .max
+            return .distantFuture
         }
-        let deadline = cluster.makeDeadline().nanoseconds
+        let deadline = cluster.makeDeadline().time
         try await cluster.lifecycle.waitUntilStarted()
-        return max(deadline, ClusterClock.monotonicNanoseconds + Self.nanosecondsAfterStartMin)
+        return max(deadline, ClusterClock.monotonicNow + Self.timeAfterStartMin)
     }
 
     @discardableResult
-    package func prepare(_ key: [UInt8]) async throws -> Int64 {
+    package func prepare(_ key: [UInt8]) async throws -> MonotonicTime {
         let deadline = try await prepare()
         guard key.count <= WireLimits.keyBytesMax else {
             throw EngineError(

@@ -7,7 +7,7 @@ package struct ConcurrentLoads: Sendable {
     private struct Completion<Output: Sendable>: Sendable {
         let index: Int
         let result: Result<Output, any Error>
-        let elapsedNanoseconds: Int64
+        let elapsed: TimeSpan
     }
 
     package init(of cache: CacheDescriptor) {
@@ -16,30 +16,30 @@ package struct ConcurrentLoads: Sendable {
 
     /// Runs an operation for each of `count` keys, with the concurrency that ``LoadLimiter`` allows.
     /// - Parameters:
-    ///   - deadline: A monotonic time in nanoseconds. An operation starts only if the time left is more than twice the duration of the
+    ///   - deadline: When all operations should have ended. An operation starts only if the time left is more than twice the duration of the
     ///     slowest operation so far.
     ///   - operation: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func run<Output: Sendable>(
         count: Int,
-        until deadline: Int64 = .max,
+        until deadline: MonotonicTime = .distantFuture,
         _ operation: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
         try await withThrowingTaskGroup(of: Completion<Output>.self) { group in
             var limiter = LoadLimiter(count: count, batch: batchSize)
             var results: [(Int, Output)] = []
             results.reserveCapacity(count)
-            var slowestNanoseconds: Int64 = 0
+            var slowest = TimeSpan.zero
             var overloadError: (any Error)?
 
             while true {
-                while Self.hasTime(until: deadline, slowestNanoseconds: slowestNanoseconds) {
+                while Self.hasTime(until: deadline, slowest: slowest) {
                     guard let index = limiter.start() else { break }
                     group.addTask { await Self.measure(operation, at: index) }
                 }
 
                 guard let completion = try await group.next() else { break }
-                slowestNanoseconds = max(slowestNanoseconds, completion.elapsedNanoseconds)
+                slowest = max(slowest, completion.elapsed)
                 switch completion.result {
                 case .success(let output):
                     results.append((completion.index, output))
@@ -60,20 +60,20 @@ package struct ConcurrentLoads: Sendable {
     }
 
     /// Returns whether another operation may start. Until the first one has ended, there is no estimate, so any may start.
-    private static func hasTime(until deadline: Int64, slowestNanoseconds: Int64) -> Bool {
-        guard slowestNanoseconds != 0 else { return true }
-        let expectedEnd = ClusterClock.monotonicNanoseconds &+ (2 * slowestNanoseconds)
+    private static func hasTime(until deadline: MonotonicTime, slowest: TimeSpan) -> Bool {
+        guard slowest != .zero else { return true }
+        let expectedEnd = ClusterClock.monotonicNow + slowest * 2
         return expectedEnd < deadline
     }
 
     private static func measure<Output>(_ operation: @Sendable (Int) async throws -> Output, at index: Int) async -> Completion<Output> {
-        let startedAt = ClusterClock.monotonicNanoseconds
+        let startedAt = ClusterClock.monotonicNow
         let result: Result<Output, any Error>
         do {
             result = .success(try await operation(index))
         } catch {
             result = .failure(error)
         }
-        return Completion(index: index, result: result, elapsedNanoseconds: ClusterClock.monotonicNanoseconds - startedAt)
+        return Completion(index: index, result: result, elapsed: ClusterClock.monotonicNow - startedAt)
     }
 }

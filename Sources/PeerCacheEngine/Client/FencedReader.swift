@@ -84,7 +84,7 @@ package final class FencedReader: Sendable {
             replacement.isCacheable = false  // The owner has not registered this peer for invalidations.
             return .found(replacement)
         case .absent(_, _, let ttl):
-            return inputs.absentOutcome(ttlMilliseconds: ttl)
+            return inputs.absentOutcome(ttl: ttl)
         case .load(let number, let old, let reason):
             return .lease(LoadLease(grantor: .remote(peer), number: number, old: old, miss: reason))
         case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled):

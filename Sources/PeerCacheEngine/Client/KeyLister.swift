@@ -3,7 +3,7 @@
 package final class KeyLister: Sendable {
     /// How long to wait before listing a page again. An unresponsive member will soon be declared dead, and news of a new member will
     /// soon reach the others.
-    private static let retryIntervalNanoseconds: Int64 = 20_000_000
+    private static let retryInterval = TimeSpan.milliseconds(20)
     /// A pass can miss a key whose slot is being transferred, but two passes are enough. The old replica keeps a slot until the transfer is
     /// complete, so if the first pass misses a key, the second pass finds it on the new replica.
     private static let passesOverMovingSlots = 2
@@ -48,14 +48,14 @@ package final class KeyLister: Sendable {
                 return page
             }
             try Task.checkCancellation()
-            guard ClusterClock.monotonicNanoseconds < deadline.nanoseconds else {
+            guard ClusterClock.monotonicNow < deadline.time else {
                 throw EngineError(
                     .peerUnreachable,
                     "Cache \"\(cache.name)\": a member is not responding, or the member lists have not converged yet."
                 )
             }
-            let retryAt = ClusterClock.monotonicNanoseconds &+ Self.retryIntervalNanoseconds
-            _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: retryAt)
+            let retryAt = ClusterClock.monotonicNow + Self.retryInterval
+            _ = await cluster.table.waitForChange(of: routing.digest, deadline: retryAt)
         }
     }
 

@@ -19,8 +19,8 @@ package struct KeyRouter {
         _ hash: UInt64,
         _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
     ) async throws -> Result {
-        let timeout = cluster.defaultTimeout.nanoseconds
-        var now = ClusterClock.monotonicNanoseconds
+        let timeout = cluster.defaultTimeout.span
+        var now = ClusterClock.monotonicNow
         var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit)
         var event = CallerOperation.Event.started
         let deadline = cluster.makeDeadline(at: operation.deadline)
@@ -44,8 +44,8 @@ package struct KeyRouter {
                 } catch {
                     throw operation.isAmbiguous ? Self.indeterminate(error) : error
                 }
-            case .wait(let other, let nanoseconds):
-                let wasSignalled = await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds))
+            case .wait(let other, let waitTime):
+                let wasSignalled = await cluster.waitForConnection(to: other, orChangeOf: digest, within: waitTime.duration)
                 event = .waited(wasSignalled: wasSignalled)
                 try Task.checkCancellation()
             case .fail:
@@ -53,7 +53,7 @@ package struct KeyRouter {
                 let error = ownerError ?? noOwnerError
                 throw operation.isAmbiguous ? Self.indeterminate(error) : error
             }
-            now = ClusterClock.monotonicNanoseconds
+            now = ClusterClock.monotonicNow
         }
     }
 

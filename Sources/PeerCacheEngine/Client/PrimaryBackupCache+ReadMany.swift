@@ -178,7 +178,7 @@ extension PrimaryBackupCache {
     private func send(_ batch: OwnerRequests.Batch, to owner: PeerID) async throws -> Response {
         var callTimeout = cache.remoteLoadTimeout
         if cache.loader == nil {
-            callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds
+            callTimeout.silenceDeadline = cluster.makeDeadline().time
         }
         let message = cache.message(.getMany(usesNear: cache.usesNear), body: batch.body)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
@@ -242,7 +242,7 @@ extension PrimaryBackupCache {
                 let found = FoundValue(
                     bytes: ByteBuffer(bytes: value.readableBytesView),
                     stamp: metadata.stamp,
-                    ttlMilliseconds: metadata.ttlMilliseconds,
+                    ttl: metadata.ttl,
                     source: .peer,
                     tags: metadata.tags
                 )

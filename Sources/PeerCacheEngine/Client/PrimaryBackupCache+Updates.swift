@@ -30,7 +30,7 @@ extension PrimaryBackupCache {
         wantsUpdateLock: Bool,
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyRouter.Attempt<Result> {
-        let lockToken = await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock, until: deadline.nanoseconds)
+        let lockToken = await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock, until: deadline.time)
         // After a timeout, a transaction may still hold the key's lock. Return early, so that `decide` never sees a partial transaction.
         if keyOwner.updateQueue.blocksWrite(of: key.bytes, updateLock: lockToken) {
             return notServing()

@@ -133,7 +133,7 @@ package final class PrimaryBackupCache: Consistency {
         // timeout. The shorter request deadline applies only if the owner becomes unresponsive.
         var callTimeout = cache.remoteLoadTimeout
         if loader == .owner {
-            callTimeout.silenceDeadline = deadline.nanoseconds
+            callTimeout.silenceDeadline = deadline.time
         }
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
@@ -143,7 +143,7 @@ package final class PrimaryBackupCache: Consistency {
             found.isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
             return .done(.found(found))
         case .absent(_, _, let ttl):
-            return .done(inputs.absentOutcome(ttlMilliseconds: ttl))
+            return .done(inputs.absentOutcome(ttl: ttl))
         case .load(let number, let old, let miss):
             return .done(.lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss)))
         case .notOwner(let placement):
@@ -221,10 +221,10 @@ package final class PrimaryBackupCache: Consistency {
     }
 
     package func expired(_ key: HashedKey) async -> FoundValue? {
-        guard cache.staleWindow > 0 else { return nil }
+        guard cache.staleWindow > .zero else { return nil }
         let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
         guard let found else { return nil }
-        if found.ttlMilliseconds == 0 {
+        if found.ttl == .zero {
             statistics.counters.add(.expiredHits)
         }
         return found

@@ -16,14 +16,14 @@ package final class DerivedValueRemover: Sendable {
     /// three atomic loads.
     /// - Parameters:
     ///   - change: Evaluated after the write. Returns `nil` if nothing was written.
-    ///   - deadline: The deadline of the whole call, in monotonic nanoseconds. The default is that of a single-key call.
+    ///   - deadline: The deadline of the whole call. The default is that of a single-key call.
     @inline(__always)
     package func changing<Result>(
         _ change: @autoclosure () -> InputChange?,
-        until deadline: Int64? = nil,
+        until deadline: MonotonicTime? = nil,
         _ write: () async throws -> Result
     ) async rethrows -> Result {
-        let deadline = deadline ?? (dependencyNode.hasDependents ? cluster.makeDeadline().nanoseconds : nil)
+        let deadline = deadline ?? (dependencyNode.hasDependents ? cluster.makeDeadline().time : nil)
         do {
             let result = try await write()
             if dependencyNode.noteChange(), let change = change() {
@@ -40,7 +40,7 @@ package final class DerivedValueRemover: Sendable {
     }
 
     /// Waits until the derived values are removed on all members. If that is not done by the deadline, the removal is queued for retries.
-    private func removeDerivedValues(of change: InputChange, until deadline: Int64?) async {
+    private func removeDerivedValues(of change: InputChange, until deadline: MonotonicTime?) async {
         let batch = submit(change)
         let hasEnded = await batch.signal.wait(
             until: deadline ?? cluster.removalDeadline,

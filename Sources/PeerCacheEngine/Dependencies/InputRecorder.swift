@@ -122,7 +122,7 @@ package final class InputRecorder: Sendable {
         if found?.source == .fallback {
             distrust()
         }
-        let input = found.map { Input(tags: $0.tags.tags, ttl: $0.ttl, isExpired: $0.isExpired) }
+        let input = found.map { Input(tags: $0.tags.tags, ttl: $0.ttl?.duration, isExpired: $0.isExpired) }
         record(hash, in: tracker, input: input)
     }
 
@@ -136,7 +136,7 @@ package final class InputRecorder: Sendable {
             limitTTL(to: result.ttl)
             return
         }
-        let isExpired = result.ttl == .zero && tracker.cache.staleWindow > 0
+        let isExpired = result.ttl == .zero && tracker.cache.staleWindow > .zero
         record(hash, in: tracker, input: Input(tags: result.tags.tags, ttl: result.ttl, isExpired: isExpired))
     }
 
@@ -188,11 +188,11 @@ package final class InputRecorder: Sendable {
             distrust()
             return
         }
-        limitTTL(to: ttl.map(Duration.init(milliseconds:)))
+        limitTTL(to: ttl?.duration)
     }
 
     package func limitToLocalAbsence(of key: HashedKey, in tracker: InputTracker) {
-        limitTTL(to: tracker.entries.cachedAbsenceTTL(key).map(Duration.init(milliseconds:)))
+        limitTTL(to: tracker.entries.cachedAbsenceTTL(key)?.duration)
     }
 
     /// Adds the recorded inputs to the result of a load in the dependent cache.
@@ -234,7 +234,7 @@ package final class InputRecorder: Sendable {
         var inputs = inputs
         // A value that was built from an expired input has expired too. It is stored only if `softTimeout` can serve it, because readers
         // would otherwise receive an ever older value.
-        let servesExpiredValues = tracker.cache.staleWindow > 0 && tracker.cache.options.softTimeout != nil
+        let servesExpiredValues = tracker.cache.staleWindow > .zero && tracker.cache.options.softTimeout != nil
         if inputs.ttl == .zero || (inputs.hasExpiredInput && !servesExpiredValues) {
             result.isStored = false
         }
@@ -244,8 +244,7 @@ package final class InputRecorder: Sendable {
         result.tags = inputs.combinedTags(with: result.tags)
 
         // Shortly after a change in another region, an input may come from a database that has not received that change yet.
-        let lagClockUnits = HybridLogicalClock.reading(atMilliseconds: UInt64(inputs.sourceLag.millisecondsRoundedUp))
-        let lagStart = tracker.cluster.now.clock - lagClockUnits
+        let lagStart = tracker.cluster.now.clock.earlier(by: TimeSpan(inputs.sourceLag))
         if inputs.sourceLag > .zero, tracker.entries.store.tagLog.isRemoved(result.tags, in: tracker.cache.index, clock: lagStart) {
             inputs.limitTTL(to: inputs.sourceLag)
         }

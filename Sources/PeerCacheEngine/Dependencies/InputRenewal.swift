@@ -22,14 +22,14 @@ package struct InputRenewal: Sendable {
     private let tracker: InputTracker
     private let reloadsFreshInputs: Bool
     private let start: Stamp
-    private let deadline: Instant
+    private let deadline: MonotonicTime
 
     /// Returns `nil` if the build of this key uses its inputs as it finds them.
     init?(building key: HashedKey, in tracker: InputTracker) {
         guard tracker.dependencyNode.hasInputs else { return nil }
         let old = tracker.entries.storedValue(key, orExpired: true)
         let reason: Reason
-        if let old, old.ttlMilliseconds != 0 {
+        if let old, old.ttl != .zero {
             reason = .refresh
         } else if old != nil, tracker.cache.options.softTimeout != nil, !tracker.dependencyNode.supersededKeys.contains(key) {
             reason = .revalidation
@@ -46,15 +46,13 @@ package struct InputRenewal: Sendable {
         self.tracker = tracker
         reloadsFreshInputs = reason == .refresh || tracker.cache.refreshPoint != nil
         start = tracker.cluster.makeStamp(above: .zero)
-        deadline = Self.now + timeout
+        deadline = ClusterClock.monotonicNow + TimeSpan(timeout)
     }
-
-    private static var now: Instant { Instant(nanoseconds: ClusterClock.monotonicNanoseconds) }
 
     /// Whether the build may still wait for its inputs. A background build may do so only while readers receive the old value, because they
     /// would otherwise wait for the build.
     private var mayWait: Bool {
-        guard Self.now < deadline else { return false }
+        guard ClusterClock.monotonicNow < deadline else { return false }
         guard reason != .miss else { return true }
         let servesExpiredValues = tracker.cache.options.softTimeout != nil
         return key.withView { tracker.entries.visitStored($0, upTo: 0, orExpired: servesExpiredValues) { _, _ in } }
@@ -63,17 +61,17 @@ package struct InputRenewal: Sendable {
     /// Returns when the build must stop waiting for its inputs, or when the task is cancelled.
     func waitForTimeout() async {
         while mayWait, !Task.isCancelled {
-            let timeLeft = max(Duration.zero, deadline - Self.now)
-            try? await ClusterClock.sleep(for: min(timeLeft, Self.pollInterval))
+            let timeLeft = max(TimeSpan.zero, deadline - ClusterClock.monotonicNow)
+            try? await ClusterClock.sleep(for: min(timeLeft.duration, Self.pollInterval))
         }
     }
 
     /// Whether the build should wait for a reload of an input that it has read.
     func applies(to input: FoundValue) -> Bool {
-        guard let left = input.ttlMilliseconds, input.stamp < start else { return false }
+        guard let left = input.ttl, input.stamp < start else { return false }
         // The remaining inputs have two thirds of their TTL left. They are old enough at the next refresh, and then expire together.
-        let age = start.milliseconds - input.stamp.milliseconds
-        let isOld = left == 0 || (reloadsFreshInputs && age > left / 2)
+        let age = start.time - input.stamp.time
+        let isOld = left == .zero || (reloadsFreshInputs && age > left.span / 2)
         return isOld && mayWait
     }
 }

@@ -20,7 +20,7 @@ package final class InputTracker: Sendable {
         case .value(let loaded):
             .found(loaded.withSource(.loaded))
         case .absent(let ttl):
-            absentOutcome(ttlMilliseconds: ttl)
+            absentOutcome(ttl: ttl)
         case .lease(let lease):
             .lease(lease)
         case .tooLarge, .notServing:
@@ -75,8 +75,8 @@ package final class InputTracker: Sendable {
     }
 
     /// Returns the outcome of a read that has found no value. A value that is being built from the absence must not outlive it.
-    package func absentOutcome(ttlMilliseconds: UInt64?) -> ReadOutcome {
-        activeRecorder?.limitTTL(to: ttlMilliseconds.map(Duration.init(milliseconds:)))
+    package func absentOutcome(ttl: TimeToLive?) -> ReadOutcome {
+        activeRecorder?.limitTTL(to: ttl?.duration)
         return .found(nil)
     }
 }

@@ -31,6 +31,6 @@ final class LoadedEntries: Sendable {
 
     private static func fingerprint(_ key: HashedKey, _ stamp: Stamp) -> UInt64 {
         let origin = UInt64(stamp.origin) << 32
-        return key.hash ^ stamp.clock ^ origin
+        return key.hash ^ stamp.clock.rawValue ^ origin
     }
 }

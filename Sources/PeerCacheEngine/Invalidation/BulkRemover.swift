@@ -60,8 +60,7 @@ package final class BulkRemover: Sendable {
     }
 
     /// Removes tags on all members of this peer's cluster, and returns the stamp of the removal.
-    /// - Parameter deadline: In monotonic nanoseconds.
-    func removeTags(_ tags: [HashedTag], until deadline: Int64) async throws -> Stamp {
+    func removeTags(_ tags: [HashedTag], until deadline: MonotonicTime) async throws -> Stamp {
         let removal = ClusterRemoval(cluster: cluster, cache: cache, deadline: deadline) { [self] attempt in
             let records = attempt.records(for: tags[...])
             removeLocally(records)
@@ -74,12 +73,11 @@ package final class BulkRemover: Sendable {
     }
 
     /// Removes tags on all members of another region's cluster, and returns the stamp of the removal.
-    /// - Parameter deadline: In monotonic nanoseconds.
     package static func removeTags(
         _ tags: [HashedTag],
         from cache: CacheDescriptor,
         inRegion region: Cluster,
-        until deadline: Int64
+        until deadline: MonotonicTime
     ) async throws -> Stamp {
         let removal = ClusterRemoval(cluster: region, cache: cache, deadline: deadline) { _ in
             // This peer is only an observer of that cluster, so it has nothing to remove.

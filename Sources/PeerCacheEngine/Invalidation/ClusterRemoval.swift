@@ -9,24 +9,23 @@ struct ClusterRemoval: Sendable {
         let placement: UInt64
         /// The members other than the caller.
         let members: [MemberRecord]
-        /// The deadline in monotonic nanoseconds.
-        let deadline: Int64
+        let deadline: MonotonicTime
 
         /// Sends one request of this attempt, and returns whether the member acknowledged it before the deadline.
         func send(_ message: Message, to member: PeerID, in cluster: Cluster) async -> Bool {
-            let timeLeft = deadline - ClusterClock.monotonicNanoseconds
-            guard timeLeft > 0 else { return false }
-            return await cluster.isAcknowledged(message, by: member, within: RequestTimeout(.nanoseconds(timeLeft)))
+            let timeLeft = deadline - ClusterClock.monotonicNow
+            guard timeLeft > .zero else { return false }
+            return await cluster.isAcknowledged(message, by: member, within: RequestTimeout(timeLeft.duration))
         }
     }
 
-    private static let retryIntervalNanoseconds: Int64 = 20_000_000
+    private static let retryInterval = TimeSpan.milliseconds(20)
 
     /// The cluster to remove from. It is either the cache's own cluster or the cluster of another region.
     let cluster: Cluster
     let cache: CacheDescriptor
-    /// The deadline for all rounds, in monotonic nanoseconds.
-    let deadline: Int64
+    /// The deadline for all rounds.
+    let deadline: MonotonicTime
     let applyLocally: @Sendable (Attempt) async -> Void
     /// Sends the removal to one member, and returns whether the member acknowledged it.
     let send: @Sendable (Attempt, MemberRecord) async -> Bool
@@ -59,28 +58,28 @@ struct ClusterRemoval: Sendable {
                 break
             }
             try Task.checkCancellation()
-            let retryAt = ClusterClock.monotonicNanoseconds &+ Self.retryIntervalNanoseconds
+            let retryAt = ClusterClock.monotonicNow + Self.retryInterval
             guard retryAt < deadline else {
                 throw EngineError(
                     .indeterminate,
                     "Cache \"\(cache.name)\": not every member acknowledged the removal within requestTimeout. Retry the call."
                 )
             }
-            _ = await cluster.table.waitForChange(of: attempt.placement, deadlineNanoseconds: retryAt)
+            _ = await cluster.table.waitForChange(of: attempt.placement, deadline: retryAt)
         }
     }
 
     /// Reads all members' clocks, and returns whether all responded. The wait is limited to half the time left until the deadline, so that
     /// there is still time to send the removal.
     private func readClocks() async -> Bool {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let timeLeft = deadline - now
         let attempt = makeAttempt(stamp: .zero, deadline: now + timeLeft / 2)
         let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
         return responders.count == attempt.members.count
     }
 
-    private func makeAttempt(stamp: Stamp, deadline: Int64) -> Attempt {
+    private func makeAttempt(stamp: Stamp, deadline: MonotonicTime) -> Attempt {
         let routing = cluster.routing
         let members = routing.view?.members.filter { $0.status.isPlaced && $0.record.id != routing.me } ?? []
         return Attempt(stamp: stamp, placement: routing.digest, members: members.map(\.record), deadline: deadline)

@@ -58,7 +58,7 @@ package final class InvalidationFences: Sendable {
             }
             // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
             guard let recent = pendingRemovals.recent.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
-            return recent.stamp.milliseconds + ByteStore.tombstoneMilliseconds > cluster.milliseconds
+            return recent.stamp.time + ByteStore.tombstoneLifetime > cluster.time
         }
     }
 
@@ -71,7 +71,7 @@ package final class InvalidationFences: Sendable {
         var miss = makeMiss(.zero)
         let log = store.tagLog
         let latestRemoval = log.latestClock(in: cache.index)
-        guard latestRemoval > 0 else { return miss }
+        guard latestRemoval > .zero else { return miss }
         miss.retryIfStale = { [index = cache.index, dependencyNode] stamp, tags in
             let tags = tags ?? Self.tagsOfAbsence(in: dependencyNode)
             guard stamp.clock <= latestRemoval, log.mayBeRemoved(tags, in: index, loadedAt: stamp.clock) else { return nil }

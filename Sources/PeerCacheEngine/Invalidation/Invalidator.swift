@@ -51,9 +51,9 @@ package final class Invalidator: Sendable {
     }
 
     /// Removes a key, now or as soon as its owner can be reached.
-    /// - Parameter deadline: When to stop waiting and queue the removal for retries, in monotonic nanoseconds.
-    package func invalidate(_ bytes: [UInt8], until deadline: Int64 = .max) async {
-        let startedAt = ClusterClock.monotonicNanoseconds
+    /// - Parameter deadline: When to stop waiting and queue the removal for retries.
+    package func invalidate(_ bytes: [UInt8], until deadline: MonotonicTime = .distantFuture) async {
+        let startedAt = ClusterClock.monotonicNow
         defer { statistics.metrics.operations.record(.remove, since: startedAt) }
         // No value can be stored under a key that is too long.
         guard cache.failure == nil, bytes.count <= WireLimits.keyBytesMax else { return }
@@ -78,8 +78,7 @@ package final class Invalidator: Sendable {
     }
 
     /// Removes the values that have one of the tags, now or as soon as all members can be reached.
-    /// - Parameter deadline: In monotonic nanoseconds.
-    package func invalidate(tags: [HashedTag], until deadline: Int64) async {
+    package func invalidate(tags: [HashedTag], until deadline: MonotonicTime) async {
         guard cache.failure == nil, !tags.isEmpty else { return }
         _ = try? await preconditions.prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
@@ -162,8 +161,8 @@ package final class Invalidator: Sendable {
     }
 
     /// Empties the cache, now or as soon as all members can be reached.
-    /// - Parameter deadline: When to stop waiting and queue the removal for retries, in monotonic nanoseconds.
-    package func invalidateAll(until deadline: Int64) async {
+    /// - Parameter deadline: When to stop waiting and queue the removal for retries.
+    package func invalidateAll(until deadline: MonotonicTime) async {
         guard cache.failure == nil else { return }
         _ = try? await preconditions.prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
@@ -187,8 +186,8 @@ package final class Invalidator: Sendable {
     }
 
     /// Clears the cache on all members, and then notifies the other regions.
-    /// - Parameter deadline: In monotonic nanoseconds. The default is one request timeout from now.
-    package func removeAll(until deadline: Int64? = nil) async throws {
+    /// - Parameter deadline: The default is one request timeout from now.
+    package func removeAll(until deadline: MonotonicTime? = nil) async throws {
         let removal = ClusterRemoval(cluster: cluster, cache: cache, deadline: deadline ?? cluster.removalDeadline) { attempt in
             self.bulkRemover.clearLocally(upTo: attempt.stamp)
             await self.bulkRemover.clearBackingStore(upTo: attempt.stamp)
@@ -206,8 +205,7 @@ package final class Invalidator: Sendable {
     }
 
     /// Removes the values that have one of the tags on all members, and then notifies the other regions.
-    /// - Parameter deadline: In monotonic nanoseconds.
-    package func removeAll(tagged tags: [HashedTag], until deadline: Int64) async throws {
+    package func removeAll(tagged tags: [HashedTag], until deadline: MonotonicTime) async throws {
         if tags.isEmpty {
             return
         }

@@ -415,8 +415,8 @@ package final class PendingRemovals: Sendable {
 
     /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.
     package func drain(within timeout: Duration) async -> Bool {
-        let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
-        while !isIdle, ClusterClock.monotonicNanoseconds < deadline {
+        let deadline = ClusterClock.monotonicNow + TimeSpan(timeout)
+        while !isIdle, ClusterClock.monotonicNow < deadline {
             tick()
             do {
                 try await ClusterClock.sleep(for: Self.drainPollInterval)

@@ -13,14 +13,14 @@ final class TagRemovalForwarder: Sendable {
     /// Tracks the removals that a member has missed after being declared dead. It is kept until the member has caught up.
     private struct Absence {
         /// The member's catch-up starts at this clock value. Any older removal had completed before the member was declared dead.
-        let since: UInt64
+        let since: ClockReading
         /// For each cache, the clock value of the latest removal that the member has missed.
-        var missedThrough: [CacheIndex: UInt64] = [:]
+        var missedThrough: [CacheIndex: ClockReading] = [:]
         /// For each cache, the clock value up to which the log has discarded missed removals. Those removals can no longer be sent.
-        var discardedThrough: [CacheIndex: UInt64] = [:]
+        var discardedThrough: [CacheIndex: ClockReading] = [:]
 
-        mutating func recordMissedRemoval(at clock: UInt64, in cache: CacheIndex, log: TagRemovalLog) {
-            missedThrough[cache] = max(missedThrough[cache] ?? 0, clock)
+        mutating func recordMissedRemoval(at clock: ClockReading, in cache: CacheIndex, log: TagRemovalLog) {
+            missedThrough[cache] = max(missedThrough[cache] ?? .zero, clock)
             // All caches share the log, so this removal may have pushed out the records of any cache.
             for (index, missed) in missedThrough {
                 let discarded = log.discardedClock(in: index)
@@ -79,7 +79,7 @@ final class TagRemovalForwarder: Sendable {
     func forward(_ records: [TagRemovalRecord], of cache: CacheDescriptor, except recipients: [UInt32]) {
         let recipients = Set(recipients)
         let log = store.tagLog
-        let latest = records.lazy.map(\.clock).max() ?? 0
+        let latest = records.lazy.map(\.clock).max() ?? .zero
         // Do not count a removal as missed if the caller sent it to the absent member. If it counted, a returning peer whose log overflowed
         // during its catch-up would make the other peers drop their values.
         state.withLock { state in
@@ -104,8 +104,7 @@ final class TagRemovalForwarder: Sendable {
         let lagging = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
                 // Go back by one request timeout, because a removal can still be in progress that long after it got its stamp.
-                let timeout = UInt64(RequestTimeout.milliseconds(of: cluster.callTimeout))
-                let since = Self.clock(member.since, minusMilliseconds: timeout)
+                let since = member.since.earlier(by: cluster.callTimeout)
                 state.absences[member.record.id] = Absence(since: since)
             }
             if !state.absences.isEmpty {
@@ -126,7 +125,7 @@ final class TagRemovalForwarder: Sendable {
         let absence = state.withLock { $0.absences[connection.peer] }
         // Include the removals from up to one tombstone lifetime before the other peer started. That peer needs them to reject stale values
         // that members may send to it.
-        let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
+        let recent = connection.record.started.earlier(by: ByteStore.tombstoneLifetime)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
         for cache in caches.all.map(\.descriptor) {
             var records = recordsByCache[cache.index] ?? []
@@ -150,9 +149,5 @@ final class TagRemovalForwarder: Sendable {
             let body = WireTagRemovals(records: Array(batch)).bytes
             return connection.post(cache.message(.removeTags(RemovalScope()), body: body))
         }
-    }
-
-    private static func clock(_ clock: UInt64, minusMilliseconds milliseconds: UInt64) -> UInt64 {
-        clock - min(clock, HybridLogicalClock.reading(atMilliseconds: milliseconds))
     }
 }

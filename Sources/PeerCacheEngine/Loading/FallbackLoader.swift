@@ -92,7 +92,7 @@ package final class FallbackLoader: Sendable {
             key,
             stamp,
             checksResult: cache.mayServeStale,
-            since: ClusterClock.monotonicNanoseconds,
+            since: ClusterClock.monotonicNow,
             fill: { _ in false }
         ) {
             let context = LoadContext(depth: callerDepth + 1, tracker: inputs)

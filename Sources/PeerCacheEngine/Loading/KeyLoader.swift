@@ -124,7 +124,7 @@ package final class KeyLoader: Sendable {
             let lease = LoadToken(stamp: stamp, placement: loadKey.placement, replaced: replaced)
             let context = LoadContext(depth: depth + 1, tracker: self.inputs)
             let result = await context.run { await self.resolver.findOrLoad(key, lease: lease) }
-            if self.cache.staleWindow > 0, self.dependencyNode.hasInputs {
+            if self.cache.staleWindow > .zero, self.dependencyNode.hasInputs {
                 self.dependencyNode.supersededKeys.update(key, after: result)
             }
             return result
@@ -139,32 +139,32 @@ package final class KeyLoader: Sendable {
     private func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
         let fallback = resolver.cachedFallback(key, known: known)
         guard case .value(var found) = fallback else { return fallback }
-        found.isStored = found.ttlMilliseconds != 0
+        found.isStored = found.ttl != .zero
         return .value(found)
     }
 
     package func isRefreshDue(_ hash: UInt64, _ info: EntryInfo) -> Bool {
-        isRefreshDue(hash, info.stamp) { entries.millisecondsLeft(info) }
+        isRefreshDue(hash, info.stamp) { entries.timeLeft(info) }
     }
 
     package func isDue(_ hash: UInt64, _ found: FoundValue) -> Bool {
-        isRefreshDue(hash, found.stamp) { found.ttlMilliseconds }
+        isRefreshDue(hash, found.stamp) { found.ttl }
     }
 
-    private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, left: () -> UInt64?) -> Bool {
+    private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, left: () -> TimeToLive?) -> Bool {
         guard let refreshPoint = cache.refreshPoint else { return false }
         let remaining = left()
-        let now = cluster.milliseconds
+        let now = cluster.time
         guard !isProvisional(stamp, left: remaining) else { return false }
-        return refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
+        return refreshPoint.isReached(hash: hash, stamp: stamp, timeLeft: remaining, now: now)
     }
 
     /// Returns whether the value may be outdated because the database had not yet received a write from another region. Such a value is
     /// left to expire, because a refresh would read the same lagging database. See ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)``.
-    private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
+    private func isProvisional(_ stamp: Stamp, left: TimeToLive?) -> Bool {
         guard cache.hasLaggingSource, let left else { return false }
-        let expiry = cluster.milliseconds + left
-        let lagEnd = stamp.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
+        let expiry = cluster.time + left
+        let lagEnd = stamp.time + TimeSpan(cache.options.sourceLag).roundedUpToMilliseconds
         return expiry <= lagEnd
     }
 
@@ -197,17 +197,17 @@ package final class KeyLoader: Sendable {
     private func mayReload(_ key: HashedKey, replacing stamp: Stamp) -> Bool {
         guard cluster.routing.isOwned(key.hash) else { return false }
         guard let info = key.withView(entries.storedInfo), info.stamp == stamp else { return false }
-        let left = entries.millisecondsLeft(info)
+        let left = entries.timeLeft(info)
         guard !isProvisional(stamp, left: left) else { return false }
         guard loads.progress(of: loadKey(key), latestKnownStamp: stamp) != .paused else { return false }
         // A value that may have been written with `set` is replaced only when an ordinary read would replace it too.
-        return left == 0 || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
+        return left == .zero || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
     }
 
     /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
     func staleValue(_ key: HashedKey, known: Stamp) -> FoundValue? {
         guard case .value(let found) = resolver.cachedFallback(key, known: known) else { return nil }
-        if found.ttlMilliseconds == 0 {
+        if found.ttl == .zero {
             statistics.counters.add(.expiredHits)
         }
         return found

@@ -2,8 +2,8 @@
 package enum LoadResult: Sendable {
     case value(FoundValue)
     /// The key has no value, or there is no loader that could fetch one.
-    /// - Parameter ttlMilliseconds: How long the absence is valid, or `nil` if the loader has set no limit.
-    case absent(ttlMilliseconds: UInt64? = nil)
+    /// - Parameter ttl: How long the absence is valid, or `nil` if the loader has set no limit.
+    case absent(ttl: TimeToLive? = nil)
     /// The waiter has been granted the lease, and must load the key with its own loader.
     case lease(LoadLease)
     /// Another caller loaded a value that is too large to share, so the waiter must load the key again.
@@ -52,7 +52,7 @@ extension FoundValue {
 
     /// Whether it can help to ask the key's owner for a replacement. A fallback value means that the owner is unresponsive, and an expired
     /// value means that the owner's load is slow or has failed.
-    package var isReplaceable: Bool { source != .fallback && ttlMilliseconds != 0 }
+    package var isReplaceable: Bool { source != .fallback && ttl != .zero }
 }
 
 /// The underlying error of a load that was rejected because of overload. Reads that fail with this error count as `loadsRefused`.

@@ -43,7 +43,7 @@ final class PrimaryBackupResolver: MissResolver {
     func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         let mayServeAbsence = cache.mayServeStale || loads.canGrantLease(lease.stamp)
         if mayServeAbsence, isLocalReplicaUsable(key.hash), let ttl = entries.cachedAbsenceTTL(key) {
-            return .absent(ttlMilliseconds: ttl)
+            return .absent(ttl: ttl)
         }
         // Check the store again, because an earlier load may have finished since the reader missed. If the key has moved to another owner,
         // carry on with the load. The waiters still get the result, but `fill` does not store it.
@@ -148,9 +148,9 @@ final class PrimaryBackupResolver: MissResolver {
             removed = max(removed, info.stamp)
         }
         guard removed > .zero else { return content }
-        let end = removed.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
-        guard end > lease.milliseconds else { return content }
-        let remaining = Duration(milliseconds: end - lease.milliseconds)
+        let end = removed.time + TimeSpan(cache.options.sourceLag).roundedUpToMilliseconds
+        guard end > lease.time else { return content }
+        let remaining = (end - lease.time).duration
         return switch content {
         case .value(let bytes, let ttl, let isFill, let tags):
             .value(bytes, ttl: min(ttl ?? remaining, remaining), isFill: isFill, tags: tags)

@@ -47,7 +47,7 @@ package final class SingleFlight: WaitQueue {
         var tasks: [Stamp: UInt64] = [:]
         /// The last waiter ID. Waiter IDs also serve as lease numbers. The IDs start at the current time, because a caller may still hold a
         /// lease from before the cache was re-registered. That lease's number must not be reused.
-        var lastWaiterID = WaiterID(ClusterClock.monotonicNanoseconds)
+        var lastWaiterID = WaiterID(ClusterClock.monotonicNow.nanoseconds)
         var isStopped = false
 
         mutating func enter(_ waiter: @escaping Waiter) -> WaiterID {

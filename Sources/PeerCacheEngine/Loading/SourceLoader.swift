@@ -57,7 +57,7 @@ package final class SourceLoader: Sendable {
         replacing old: () -> FoundValue? = { nil },
         fill: (Content) async -> Bool
     ) async -> LoadResult? {
-        let startedAt = ClusterClock.monotonicNanoseconds
+        let startedAt = ClusterClock.monotonicNow
         let hasLoader = cache.loader != nil
         let stamp = stamp ?? lease
         let offersLease = !hasLoader || loads.canGrantLease(lease)
@@ -98,12 +98,12 @@ package final class SourceLoader: Sendable {
         _ key: HashedKey,
         _ stamp: Stamp,
         checksResult: Bool,
-        since startedAt: Int64,
+        since startedAt: MonotonicTime,
         fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?
     ) async -> LoadResult {
         statistics.counters.add(.loads)
-        defer { statistics.metrics.loadDuration.recordNanoseconds(ClusterClock.monotonicNanoseconds - startedAt) }
+        defer { statistics.metrics.loadDuration.record(ClusterClock.monotonicNow - startedAt) }
         do {
             guard let result = try await load() else { return .refused }
             guard let value = result.value else {
@@ -113,18 +113,18 @@ package final class SourceLoader: Sendable {
                     _ = await fill(absence)
                 }
                 // The stored absence is checked first, because `sourceLag` may have shortened its TTL.
-                let remaining = entries.cachedAbsenceTTL(key) ?? cluster.millisecondsLeft(of: result.ttl, since: stamp)
-                return .absent(ttlMilliseconds: result.isStored ? remaining : 0)
+                let remaining = entries.cachedAbsenceTTL(key) ?? cluster.timeLeft(of: result.ttl, since: stamp)
+                return .absent(ttl: result.isStored ? remaining : .zero)
             }
 
             // A remaining TTL of zero also keeps readers from storing the values that they derive from this one.
             let ttl = entries.ttl(result.ttl, key.hash)
-            let remaining = result.isStored ? cluster.millisecondsLeft(of: ttl, since: stamp) : 0
+            let remaining = result.isStored ? cluster.timeLeft(of: ttl, since: stamp) : .zero
             var loaded = FoundValue(
                 bytes: value.bytes,
                 object: value.object,
                 stamp: stamp,
-                ttlMilliseconds: remaining,
+                ttl: remaining,
                 source: .loaded,
                 isCacheable: false,
                 tags: result.tags
@@ -165,7 +165,7 @@ package final class SourceLoader: Sendable {
     /// Gives a stored value the expiry of its entry, and records that it came from the loader, so that dependent caches may reload it.
     private func finishFill(of loaded: inout FoundValue, key: HashedKey, ttl: Duration?) {
         entries.adoptStoredTTL(&loaded, of: key)
-        loaded.isExpired = loaded.isStored && loaded.ttlMilliseconds == 0
+        loaded.isExpired = loaded.isStored && loaded.ttl == .zero
         if loaded.isStored, ttl != nil, dependencyNode.hasDependents {
             dependencyNode.loadedEntries.insert(key, stamp: loaded.stamp)
         }

@@ -18,9 +18,9 @@ package final class CacheMetrics: Sendable {
         package let durations = StripedHistograms<SingleSeries>(.loads)
         package let timer: Timer?
 
-        package func recordNanoseconds(_ duration: Int64) {
-            durations.record(.all, nanoseconds: duration)
-            timer?.recordNanoseconds(duration)
+        package func record(_ duration: TimeSpan) {
+            durations.record(.all, duration: duration)
+            timer?.recordNanoseconds(duration.nanoseconds)
         }
     }
 

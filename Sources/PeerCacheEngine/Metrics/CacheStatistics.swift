@@ -75,7 +75,7 @@ package final class CacheStatistics: Sendable {
         if let removal = entries.removalRecord(key), removal.cause != .released {
             return WireMiss(removal.cause)
         }
-        let isLost = lostSlots.covers(key.slot, copies: cache.options.copies, now: cluster.milliseconds)
+        let isLost = lostSlots.covers(key.slot, copies: cache.options.copies, now: cluster.time)
         return isLost ? .ownerLost : .neverHeld
     }
 
@@ -97,12 +97,12 @@ package final class CacheStatistics: Sendable {
     package func inspect(_ key: HashedKey) -> Inspection {
         let info = unexpiredInfo(key)
         if let info, !info.isTombstone {
-            return .stored(info.stamp, ttlMilliseconds: entries.millisecondsLeft(info))
+            return .stored(info.stamp, ttl: entries.timeLeft(info))
         }
-        let now = cluster.milliseconds
+        let now = cluster.time
         let record = entries.removalRecord(key)
-        let age = record.map { milliseconds(since: $0, now: now) }
-        return .missing(missReason(key), millisecondsAgo: age, removal: info?.stamp ?? .zero, cause: record?.cause)
+        let removedAgo = record.map { age(of: $0, now: now) }
+        return .missing(missReason(key), removedAgo: removedAgo, removal: info?.stamp ?? .zero, cause: record?.cause)
     }
 
     private func unexpiredInfo(_ key: HashedKey) -> EntryInfo? {
@@ -111,12 +111,12 @@ package final class CacheStatistics: Sendable {
     }
 
     /// Returns the age of a removal. Its stamp is preferred, because that is more precise than the store's ticks.
-    private func milliseconds(since removal: RemovalRecord, now: UInt64) -> UInt64 {
+    private func age(of removal: RemovalRecord, now: WallTime) -> TimeSpan {
         if let stamp = removal.stamp {
-            return now - min(now, stamp.milliseconds)
+            return max(.zero, now - stamp.time)
         }
-        let ticks = removal.at.distance(to: Tick(milliseconds: now))
-        return UInt64(max(0, ticks)) * Tick.milliseconds
+        let ticks = removal.at.distance(to: Tick(at: now))
+        return Tick.length * Int(max(0, ticks))
     }
 
     /// Counts and logs a codec's error.

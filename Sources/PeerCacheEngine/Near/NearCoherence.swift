@@ -9,10 +9,10 @@ package final class NearCoherence: Sendable {
     /// The number of shards of the sharer directory, which records the readers of each key. Sharding reduces lock contention.
     private static let shardCount = 16
     /// Renewals extend an entry for at most this long after it was requested, so that the owner can eventually stop tracking the reader.
-    static let renewableMilliseconds: UInt64 = 3_600_000
+    static let renewableFor = TimeSpan.seconds(3_600)
     /// The longest time that a response is expected to take to reach a reader. The owner tracks a reader for this much longer than an entry
     /// can last, because older versions start an entry's lifetime only when the response arrives.
-    private static let transitMilliseconds: UInt64 = 10_000
+    private static let transitTime = TimeSpan.seconds(10)
     /// If repairs affect more shared keys than this, the readers drop all entries from this peer instead of those keys.
     private static let repairedKeysMax = 1024
 
@@ -77,7 +77,7 @@ package final class NearCoherence: Sendable {
         table = cluster.table
         clock = cluster.clock
         counters = cluster.counters
-        bulkInvalidations = Lock(BulkInvalidationLog(position: cluster.clock.reading()))
+        bulkInvalidations = Lock(BulkInvalidationLog(position: cluster.clock.reading().rawValue))
         shards = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
 
@@ -86,10 +86,10 @@ package final class NearCoherence: Sendable {
     /// Registers a peer that is about to receive a key's value and may near-cache it. After this returns, the caller must read the
     /// value or recheck its stamp. Otherwise, the peer could miss the invalidation for a concurrent write.
     /// - Returns: The invalidation sequence number for the response.
-    func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearMilliseconds: UInt64) -> UInt64 {
+    func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: TimeSpan) -> UInt64 {
         let receiver = receiver(peer)
-        let now = ClusterClock.coarseMilliseconds
-        let until = now + max(nearMilliseconds, Self.renewableMilliseconds) + Self.transitMilliseconds
+        let now = ClusterClock.coarseNow
+        let until = now + max(nearFor, Self.renewableFor) + Self.transitTime
         let displaced = shard(hash).directory.withLock { sharers in
             sharers.recordSharers(hash, clock: stamp.clock, with: receiver.bit, until: until, now: now)
         }
@@ -103,14 +103,14 @@ package final class NearCoherence: Sendable {
 
     /// Protects a key that is being read from being displaced in the sharer directory. Its readers do not register again.
     func keepTracking(_ hash: UInt64) {
-        let until = ClusterClock.coarseMilliseconds + Self.renewableMilliseconds + Self.transitMilliseconds
+        let until = ClusterClock.coarseNow + Self.renewableFor + Self.transitTime
         shard(hash).directory.withLock { $0.extend(hash, until: until) }
     }
 
     /// Sends invalidations to a key's readers. Call this when the key's value is replaced, or when a dropped value is loaded again.
     func changed(_ hash: UInt64, _ stamp: Stamp) {
         let sharers = shard(hash).directory.withLock {
-            $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds)
+            $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseNow)
         }
         if sharers != 0 {
             sendInvalidation(sharers, .key(hash: hash, below: stamp))
@@ -128,7 +128,7 @@ package final class NearCoherence: Sendable {
 
     private func invalidateRepairedSlots() {
         let slots = repairedSlots.withLock { exchange(&$0, with: SlotSet()) }
-        let now = ClusterClock.coarseMilliseconds
+        let now = ClusterClock.coarseNow
         if slots.isEmpty {
             return
         }
@@ -143,7 +143,7 @@ package final class NearCoherence: Sendable {
     }
 
     private func invalidate(_ entry: SharerDirectory.EvictedEntry) {
-        let stamp = Stamp(clock: clock.nextReading(above: 0), origin: .max)
+        let stamp = Stamp(clock: clock.nextReading(above: .zero), origin: .max)
         sendInvalidation(entry.sharers, .key(hash: entry.hash, below: stamp))
     }
 
@@ -154,7 +154,7 @@ package final class NearCoherence: Sendable {
     }
 
     /// Invalidates one reader's entry for a key, unless the clock reading in the entry's stamp is later than `clock`.
-    func invalidate(_ hash: UInt64, through clock: UInt64, at reader: PeerID) {
+    func invalidate(_ hash: UInt64, through clock: ClockReading, at reader: PeerID) {
         let stamp = Stamp(clock: clock, origin: .max)
         if reader == table.routing.me {
             near.invalidate(hash: hash, upTo: stamp)
@@ -215,7 +215,7 @@ package final class NearCoherence: Sendable {
             let receiver = Receiver(
                 peer,
                 bit: 1 << (receivers.count % 64),
-                number: clock.reading(),
+                number: clock.reading().rawValue,
                 firstPosition: bulkInvalidations.withLock { $0.position }
             )
             receivers.byPeer[peer] = receiver

@@ -28,23 +28,23 @@ package final class NearEntries: Sendable {
 
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
     package func nearToken(_ hash: UInt64) -> NearStore.Token? {
-        cache.usesNear ? near.token(hash: hash, cache: cache.index.value, nowMilliseconds: ClusterClock.coarseMilliseconds) : nil
+        cache.usesNear ? near.token(hash: hash, cache: cache.index.value, now: ClusterClock.coarseNow) : nil
     }
 
     /// Adds an entry to the near cache. Its lifetime counts from the `token`, because the response may have been delayed.
-    /// - Parameter ttlMilliseconds: The value's remaining TTL, or `nil` if it does not expire.
+    /// - Parameter ttl: The value's remaining TTL, or `nil` if it does not expire.
     package func keepNear(
         _ object: AnyObject,
         for key: HashedKey,
         bytes: Int,
         stamp: Stamp,
-        ttlMilliseconds: UInt64?,
+        ttl: TimeToLive?,
         token: NearStore.Token,
         isWrite: Bool
     ) {
-        let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableMilliseconds : 0
-        let longestLifetime = max(cache.nearMilliseconds, renewableFor)
-        let lifetime = min(ttlMilliseconds ?? .max, longestLifetime)
+        let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
+        let longestLifetime = max(cache.nearFor, renewableFor)
+        let lifetime = min(ttl?.span ?? .max, longestLifetime)
         key.withView { key in
             _ = near.insert(
                 object,
@@ -53,9 +53,9 @@ package final class NearEntries: Sendable {
                 key: key.bytes,
                 encodedBytes: bytes,
                 stamp: stamp,
-                expires: token.milliseconds + min(cache.nearMilliseconds, lifetime),
-                deadline: token.milliseconds + lifetime,
-                nowMilliseconds: ClusterClock.coarseMilliseconds,
+                expires: token.takenAt + min(cache.nearFor, lifetime),
+                deadline: token.takenAt + lifetime,
+                now: ClusterClock.coarseNow,
                 token: token,
                 isWrite: isWrite
             )

@@ -38,7 +38,7 @@ final class NearHitChecker: Sendable {
     }
 
     /// Returns the clock reading in the stamp of the owner's entry. Returns `nil` if the owner has no entry or does not respond.
-    private func ownerClock(_ key: [UInt8]) async -> UInt64? {
+    private func ownerClock(_ key: [UInt8]) async -> ClockReading? {
         let key = self.cache.key(key)
         guard let owner = cluster.routing.owner(key.hash) else { return nil }
         if owner == cluster.me {

@@ -6,7 +6,7 @@
 package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that are
     /// this close to expiry are therefore checked against the precise clock.
-    private static var coarseClockMarginMilliseconds: UInt64 { 250 }
+    private static var coarseClockMargin: TimeSpan { .milliseconds(250) }
     /// The golden ratio as a 64-bit fraction.
     private static var goldenRatio: UInt64 { 0x9E37_79B9_7F4A_7C15 }
 
@@ -49,7 +49,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
 
     @inline(__always)
     private func enter(_ key: UnsafeRawBufferPointer, mayExtend: Bool) -> Hit? {
-        let now = ClusterClock.coarseMilliseconds
+        let now = ClusterClock.coarseNow
         let hash = HashSecret.hash(key, secretAt: secret)
         guard let entry = store._withUnsafeGuaranteedRef({ $0.enter(hash: hash, cache: cache, key: key) }) else { return nil }
         let hit = Hit(object: entry.object, readerSlot: entry.readerSlot)
@@ -58,8 +58,8 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
             leave(hit)
             return nil
         }
-        let mayHaveExpired = entry.expires <= now &+ Self.coarseClockMarginMilliseconds
-        if mayHaveExpired, entry.expires <= ClusterClock.monotonicMilliseconds {
+        let mayHaveExpired = entry.expires <= now + Self.coarseClockMargin
+        if mayHaveExpired, entry.expires <= ClusterClock.monotonicNow.roundedDownToMilliseconds {
             leave(hit)
             return mayExtend ? extendAndEnter(KeyView(bytes: key, hash: hash)) : nil
         }

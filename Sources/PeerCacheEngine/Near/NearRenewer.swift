@@ -5,10 +5,10 @@
 /// `nearFor`, as it would if the entry were fetched again. ``NearRenewalServer`` is the owner's side.
 package final class NearRenewer: Sendable {
     /// With three renewals per `nearFor`, one can fail without any entry expiring.
-    private static let renewalsPerLifetime: UInt64 = 3
+    private static let renewalsPerLifetime = 3
     /// A longer `nearFor` does not make renewals any rarer.
-    private static let lifetimeMillisecondsMax: UInt64 = 900
-    private static let halfTickMilliseconds: UInt64 = 50
+    private static let lifetimeMax = TimeSpan.milliseconds(900)
+    private static let halfTick = TimeSpan.milliseconds(50)
 
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -28,16 +28,16 @@ package final class NearRenewer: Sendable {
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
     func extend(_ key: KeyView, in cache: CacheDescriptor) -> Bool {
         let routing = cluster.routing
-        let now = ClusterClock.monotonicMilliseconds
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
-        return coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, nowMilliseconds: now) { clock in
+        return coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
             let confirmedAt = leases.withLock { leases in
                 leases[owner, default: NearLease()].recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
-                return leases[owner]?.confirmedAt ?? 0
+                return leases[owner]?.confirmedAt ?? .zero
             }
             // An owner invalidates its own entries directly, so it needs no confirmation as long as it is certain to be the owner.
             let isOwner = owner == routing.me && replicator.acceptsWrites(key.hash)
-            return (isOwner ? now : confirmedAt) + cache.nearMilliseconds
+            return (isOwner ? now : confirmedAt) + cache.nearFor
         }
     }
 
@@ -46,9 +46,9 @@ package final class NearRenewer: Sendable {
         if leases.withLock({ $0.isEmpty }) {
             return
         }
-        let interval = renewalIntervalMilliseconds()
+        let interval = renewalInterval()
         let routing = cluster.routing
-        let now = ClusterClock.monotonicMilliseconds
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         let due = leases.withLock { leases in
             for owner in leases.keys where routing.placement.index(of: owner) == nil {
                 leases[owner] = nil
@@ -69,14 +69,14 @@ package final class NearRenewer: Sendable {
         }
     }
 
-    private func renewalIntervalMilliseconds() -> UInt64 {
-        var shortestLifetime = Self.lifetimeMillisecondsMax
+    private func renewalInterval() -> TimeSpan {
+        var shortestLifetime = Self.lifetimeMax
         for cache in caches.all where cache.descriptor.renewsNearEntries {
-            shortestLifetime = min(shortestLifetime, cache.descriptor.nearMilliseconds)
+            shortestLifetime = min(shortestLifetime, cache.descriptor.nearFor)
         }
-        let interval = shortestLifetime / Self.renewalsPerLifetime
+        let interval = (shortestLifetime / Self.renewalsPerLifetime).roundedDownToMilliseconds
         // Subtract half a tick, so that a tick that comes slightly early does not delay the renewal until the next one.
-        return interval - min(interval, Self.halfTickMilliseconds)
+        return interval - min(interval, Self.halfTick)
     }
 
     private func send(_ renewal: NearRenewal, to owner: PeerID) {
@@ -85,7 +85,7 @@ package final class NearRenewer: Sendable {
             return
         }
         cluster.counters.add(.nearRenewals)
-        let deadline = cluster.makeDeadline().nanoseconds
+        let deadline = cluster.makeDeadline().time
         connection.call(Message(.renewNear, body: renewal.bytes), until: deadline) { [weak self] response in
             self?.received(response, from: owner)
         }

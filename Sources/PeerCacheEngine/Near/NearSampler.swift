@@ -12,9 +12,9 @@ final class NearSampler: Sendable {
     struct Sample: Sendable {
         var key: [UInt8]
         /// The hybrid clock reading in the near-cache entry's stamp.
-        var clock: UInt64
+        var clock: ClockReading
         /// The hybrid clock reading at the time of the hit.
-        var hitClock: UInt64
+        var hitClock: ClockReading
     }
 
     /// The samples of one tick.
@@ -63,7 +63,7 @@ final class NearSampler: Sendable {
 
     /// Records a sampled hit. Only a staleness check allocates, which is acceptable because few hits are checked.
     @inline(never)
-    func record(_ key: UnsafeRawBufferPointer, clock: UInt64, _ scrambledCount: UInt64) {
+    func record(_ key: UnsafeRawBufferPointer, clock: ClockReading, _ scrambledCount: UInt64) {
         let isChecked = scrambledCount <= checkThreshold
         guard isChecked || needsKeys.load(ordering: .relaxed) else { return }
         _ = state.withLockIfAvailable { state in

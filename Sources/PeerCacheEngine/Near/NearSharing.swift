@@ -19,7 +19,7 @@ final class NearSharing: Sendable {
     private func registerReader(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         guard cache.usesNear else { return 0 }
         // Register first. If this peer loses the slot after the check below, the reader's next renewal then reports the loss.
-        let number = coherence.registerReader(hash, stamp, with: other, nearMilliseconds: cache.nearMilliseconds)
+        let number = coherence.registerReader(hash, stamp, with: other, nearFor: cache.nearFor)
         guard cache.isStrict || replicator.isServing(hash) else { return 0 }
         return number
     }

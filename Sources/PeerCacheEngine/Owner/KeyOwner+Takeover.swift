@@ -35,8 +35,8 @@ extension KeyOwner {
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
         guard let source = replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
         // Skip a member that has sent nothing recently. Otherwise, a batch read could time out once per key and miss its deadline.
-        guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds else { return nil }
-        guard ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds else { return nil }
+        guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedAt else { return nil }
+        guard ClusterClock.monotonicNow - lastReceivedAt < Self.forwardedReadTimeout.span else { return nil }
 
         let fetched = await cluster.fetch(key, of: cache, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
         guard case .found(var found) = fetched else { return nil }

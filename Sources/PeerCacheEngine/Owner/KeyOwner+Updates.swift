@@ -37,7 +37,7 @@ extension KeyOwner {
         guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
         guard let info = entries.storedInfo(key), info.stamp == seen else { return nil }
         if preserved.contains(.expiry) {
-            ttl = entries.millisecondsLeft(info).map(Duration.init(milliseconds:))
+            ttl = entries.timeLeft(info)?.duration
         }
         if preserved.contains(.tags), info.tagCount > 0 {
             tags = store.tags(cache.id(key.hash), key.bytes.bytes)
@@ -52,7 +52,7 @@ extension KeyOwner {
         let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)
         guard case .found(let loaded, _) = await primaryResolver.readThrough(key, lease) else { return nil }
         return VersionedValue(
-            found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),
+            found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttl: loaded.ttl, source: .own),
             latestKnownStamp: lease.stamp
         )
     }
@@ -63,8 +63,8 @@ extension KeyOwner {
     }
 
     /// Waits until the ownership lease is renewed. Refusing the write would release the key's lock in the middle of a transaction.
-    package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
-        while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
+    package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: MonotonicTime = .distantFuture) async {
+        while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNow < deadline {
             guard (try? await ClusterClock.sleep(for: Self.renewalPollInterval)) != nil else { return }
         }
     }

@@ -6,10 +6,10 @@ extension KeyOwner {
     /// The parameters of a write at the owner.
     package struct Write {
         package var content: Content
-        /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. The owner refuses the write after this
+        /// The remote caller's deadline in cluster time, or `nil` for a local caller. The owner refuses the write after this
         /// time. Otherwise, an owner that resumes after a pause could apply old requests. These would overwrite writes that the next owner
         /// has acknowledged in the meantime.
-        package var deadlineMilliseconds: UInt64?
+        package var writeLimit: WallTime?
         /// The time at which a remote caller began this attempt. It is zero if the ``WriteFence`` does not apply to the write.
         var start = Stamp.zero
         /// For an update, the state of the key from which the new value was computed.
@@ -21,13 +21,13 @@ extension KeyOwner {
 
         package init(
             content: Content,
-            deadlineMilliseconds: UInt64? = nil,
+            writeLimit: WallTime? = nil,
             start: Stamp = .zero,
             versionedValue: VersionedValue? = nil,
             olderThan: Stamp? = nil
         ) {
             self.content = content
-            self.deadlineMilliseconds = deadlineMilliseconds
+            self.writeLimit = writeLimit
             self.start = start
             self.versionedValue = versionedValue
             self.olderThan = olderThan
@@ -74,7 +74,7 @@ extension KeyOwner {
         let stored = await updateQueue.write(
             key.bytes,
             updateLock: write.versionedValue?.updateLock,
-            until: deadline?.nanoseconds ?? .max
+            until: deadline?.time ?? .distantFuture
         ) {
             if cache.ackedBy < cache.copies {
                 bufferIndex = writes.replication.beginWrite()
@@ -147,7 +147,7 @@ extension KeyOwner {
         if let bufferIndex {
             writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
         }
-        if write.deadlineMilliseconds == nil {
+        if write.writeLimit == nil {
             writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
         }
     }
@@ -202,7 +202,7 @@ extension KeyOwner {
                     }
                     let stamp = decision.stamp(
                         above: latestStamp,
-                        makeStamp: { cluster.makeStamp(above: $0, until: write.deadlineMilliseconds) },
+                        makeStamp: { cluster.makeStamp(above: $0, until: write.writeLimit) },
                         isServing: { replicator.acceptsWrites(key.hash) }
                     )
                     if let stamp {
@@ -238,7 +238,7 @@ extension KeyOwner {
         // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
         // comparison would fail needlessly whenever an eviction raises the watermark.
         let expected = holdsKeyLock ? nil : write.versionedValue?.latestKnownStamp
-        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
+        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.writeLimit == nil, expectedStamp: expected)
     }
 
     /// Returns whether another transaction has locked the key, or the key lock that the write held has expired.

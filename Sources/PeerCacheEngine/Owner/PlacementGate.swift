@@ -4,26 +4,26 @@
 /// placement. While the gate is closed, the peer grants no new locks and waits for existing locks to be released or to expire. Locks expire
 /// sooner than usual during this wait. Otherwise, one large transaction could delay all takeovers for a long time.
 package final class PlacementGate: Sendable {
-    /// How long a closed gate waits for locks, in nanoseconds.
+    /// How long a closed gate waits for locks.
     package struct Timeouts {
         /// A transaction's locks expire if it goes this long without releasing a lock at this peer.
-        package var idle: Int64 = 2_000_000_000
+        package var idle = TimeSpan.seconds(2)
         /// All locks expire after this time, which is well below the default `handOverTimeout`.
-        var total: Int64 = 5_000_000_000
+        package var total = TimeSpan.seconds(5)
     }
 
     /// The number of keys that a transaction has locked at this peer, and when that number last changed.
     private struct Progress {
         let keyCount: Int
-        let changedAt: Int64
+        let changedAt: MonotonicTime
     }
 
-    private static let checkIntervalNanoseconds: Int64 = 100_000_000
+    private static let checkInterval = TimeSpan.milliseconds(100)
 
     private struct State {
         var isClosed = false
         /// The cluster's clock reading at the end of the last placement change.
-        var openedAt: UInt64 = 0
+        var openedAt = ClockReading.zero
     }
 
     private let state = Lock(State())
@@ -50,13 +50,13 @@ package final class PlacementGate: Sendable {
         state.withLock { $0.isClosed = true }
         await waitForLocks()
         adopt()
-        let now = clock.nextReading(above: 0)
+        let now = clock.nextReading(above: .zero)
         state.withLock { $0 = State(isClosed: false, openedAt: now) }
     }
 
     private func waitForLocks() async {
         let timeouts = timeouts.withLock { $0 }
-        let closedAt = ClusterClock.monotonicNanoseconds
+        let closedAt = ClusterClock.monotonicNow
         var progress: [UInt64: Progress] = [:]
         var nextCheck = closedAt
         while !Task.isCancelled {
@@ -65,7 +65,7 @@ package final class PlacementGate: Sendable {
             if queues.isEmpty {
                 return
             }
-            let now = ClusterClock.monotonicNanoseconds
+            let now = ClusterClock.monotonicNow
             if now - closedAt >= timeouts.total {
                 for queue in queues {
                     for (key, token) in queue.locks {
@@ -76,7 +76,7 @@ package final class PlacementGate: Sendable {
             }
             if now >= nextCheck {
                 progress = expireIdleLocks(in: queues, after: timeouts.idle, progress, now: now)
-                nextCheck = ClusterClock.monotonicNanoseconds + Self.checkIntervalNanoseconds
+                nextCheck = ClusterClock.monotonicNow + Self.checkInterval
             }
             try? await ClusterClock.sleep(for: .milliseconds(1))
         }
@@ -85,9 +85,9 @@ package final class PlacementGate: Sendable {
     /// Releases the locks of transactions that have been idle for `timeout`. Returns the value to pass as `previous` in the next call.
     private func expireIdleLocks(
         in queues: [UpdateQueue],
-        after timeout: Int64,
+        after timeout: TimeSpan,
         _ previous: [UInt64: Progress],
-        now: Int64
+        now: MonotonicTime
     ) -> [UInt64: Progress] {
         let locks = queues.flatMap { queue in
             queue.locks.map { lock in (queue: queue, key: lock.key, token: lock.token) }

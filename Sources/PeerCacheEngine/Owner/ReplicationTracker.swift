@@ -11,7 +11,7 @@ package final class ReplicationTracker: Sendable {
     }
 
     /// The clock reading up to which all of this peer's writes have been replicated.
-    var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
+    var replicatedThrough: ClockReading { progress.withLock { $0.replicatedThrough } }
 
     /// Starts tracking a write that may be journaled. Call this before creating the write's stamp, and pass the result to `endWrite`.
     package func beginWrite() -> Int {
@@ -57,7 +57,7 @@ package final class ReplicationTracker: Sendable {
         guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let sentInRound = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
-            progress.beginRound(clock: cluster.clock.nextReading(above: 0))
+            progress.beginRound(clock: cluster.clock.nextReading(above: .zero))
             return progress.sentInRound
         }
         guard let sentInRound else {
@@ -90,7 +90,7 @@ package final class ReplicationTracker: Sendable {
 
     /// Asks another peer how far its own writes have been replicated. Returns `nil` if the peer does not respond. A response also proves
     /// that the peer has applied all earlier messages from this peer.
-    func replicatedThrough(at other: PeerID) async -> UInt64? {
+    func replicatedThrough(at other: PeerID) async -> ClockReading? {
         let response = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout)
         guard case .clock(let clock) = response else { return nil }
         return clock

@@ -16,17 +16,17 @@ package final class UpdateQueue: WaitQueue {
     private struct Waiter {
         let holder: Holder
         /// The monotonic time after which the waiter gives up.
-        let deadline: Int64
+        let deadline: MonotonicTime
         let continuation: UnsafeContinuation<UInt64, Never>
     }
 
     private struct Queue {
         var holder: Holder
-        var since: Int64
+        var since: MonotonicTime
         var waiting: [Waiter] = []
 
         /// Whether the holder has kept its lock for too long.
-        func isOverdue(at now: Int64) -> Bool {
+        func isOverdue(at now: MonotonicTime) -> Bool {
             if let lock = holder.lock {
                 return lock.hasExpired(at: now)
             }
@@ -48,7 +48,7 @@ package final class UpdateQueue: WaitQueue {
         var isStopped = false
 
         /// Removes and returns the waiters whose deadline has passed.
-        mutating func removeTimedOutWaiters(at now: Int64) -> [Waiter] {
+        mutating func removeTimedOutWaiters(at now: MonotonicTime) -> [Waiter] {
             func hasTimedOut(_ waiter: Waiter) -> Bool {
                 now > waiter.deadline
             }
@@ -67,8 +67,8 @@ package final class UpdateQueue: WaitQueue {
     private let state = Lock(State())
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
-    /// How long an update lock may stay unused, in nanoseconds. After that, ``tick()`` releases it, because its caller may be gone.
-    private static let updateLockTimeout: Int64 = 100_000_000
+    /// How long an update lock may stay unused. After that, ``tick()`` releases it, because its caller may be gone.
+    private static let updateLockTimeout = TimeSpan.milliseconds(100)
 
     /// Whether no key has a lock of either kind.
     package var isIdle: Bool { queueCount.load(ordering: .relaxed) == 0 }
@@ -99,7 +99,7 @@ package final class UpdateQueue: WaitQueue {
     ///   - isWanted: Whether to acquire the lock even if the key is uncontended.
     ///   - deadline: The monotonic time at which to stop waiting.
     /// - Returns: The lock's number, which the caller must pass to `release`, or 0 if no lock is needed or the deadline has passed.
-    package func acquireUpdateLock(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
+    package func acquireUpdateLock(_ key: [UInt8], isWanted: Bool, until deadline: MonotonicTime = .distantFuture) async -> UInt64 {
         if isIdle, !isWanted {
             return Self.noLock
         }
@@ -122,7 +122,7 @@ package final class UpdateQueue: WaitQueue {
             guard !queue.waiting.isEmpty else { return nil }
             let next = queue.waiting.removeFirst()
             queue.holder = next.holder
-            queue.since = ClusterClock.monotonicNanoseconds
+            queue.since = ClusterClock.monotonicNow
             state.queues[key] = queue
             if next.holder.lock != nil {
                 state.lockCount += 1
@@ -201,7 +201,12 @@ package final class UpdateQueue: WaitQueue {
     /// Queues a write behind the key's lock, and calls `body` before the next transaction gets that lock.
     ///
     /// If the deadline passes first, `body` runs while the key is still locked, so it must check ``blocksWrite(of:updateLock:)``.
-    package func write<Result>(_ key: [UInt8], updateLock: UInt64?, until deadline: Int64 = .max, _ body: () -> Result) async -> Result {
+    package func write<Result>(
+        _ key: [UInt8],
+        updateLock: UInt64?,
+        until deadline: MonotonicTime = .distantFuture,
+        _ body: () -> Result
+    ) async -> Result {
         guard blocksWrite(of: key, updateLock: updateLock) else { return body() }
         let own = await acquireUpdateLock(key, isWanted: false, until: deadline)
         defer { release(key, own) }
@@ -215,7 +220,7 @@ package final class UpdateQueue: WaitQueue {
         if isIdle {
             return
         }
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let (queues, timedOut) = state.withLock { state in
             let timedOut = state.removeTimedOutWaiters(at: now)
             return (Array(state.queues), timedOut)
@@ -239,7 +244,7 @@ package final class UpdateQueue: WaitQueue {
         }
     }
 
-    private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool, until deadline: Int64) async -> UInt64 {
+    private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool, until deadline: MonotonicTime) async -> UInt64 {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<UInt64, Never>) in
             let granted: UInt64? = update { state in
                 let current = state.queues[key]?.holder
@@ -258,7 +263,7 @@ package final class UpdateQueue: WaitQueue {
                     state.queues[key]?.waiting.append(Waiter(holder: holder, deadline: deadline, continuation: continuation))
                     return nil
                 }
-                state.queues[key] = Queue(holder: holder, since: ClusterClock.monotonicNanoseconds)
+                state.queues[key] = Queue(holder: holder, since: ClusterClock.monotonicNow)
                 if lock != nil {
                     state.lockCount += 1
                 }

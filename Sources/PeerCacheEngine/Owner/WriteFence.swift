@@ -7,12 +7,12 @@
 final class WriteFence: Sendable {
     /// Both values are clock readings. Relaxed ordering is enough, because the store's lock orders the accesses. A write raises the fence
     /// before it takes that lock, and later writes to the same key check the fence while they hold the lock.
-    private let lastUnanswered = Atomic<UInt64>(0)
-    private let fence = Atomic<UInt64>(0)
+    private let lastUnanswered = Atomic<ClockReading>(.zero)
+    private let fence = Atomic<ClockReading>(.zero)
 
     func reset() {
-        lastUnanswered.store(0, ordering: .relaxed)
-        fence.store(0, ordering: .relaxed)
+        lastUnanswered.store(.zero, ordering: .relaxed)
+        fence.store(.zero, ordering: .relaxed)
     }
 
     // MARK: At the caller
@@ -21,14 +21,14 @@ final class WriteFence: Sendable {
     /// - Parameter send: Sends the request, which must carry the given start time and fence.
     @inline(__always)
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
-        let start = clock.nextReading(above: 0)
+        let start = clock.nextReading(above: .zero)
         let fenceStamp = Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0)
         let response = await send(Stamp(clock: start, origin: 0), fenceStamp)
 
         guard case .unanswered(let failure) = response, failure == .closed || failure == .timedOut else { return response }
         // Ignore a start time that is now in the future, which happens if the clock moved backwards during the attempt.
         if start <= clock.reading() {
-            lastUnanswered.max(start, ordering: .relaxed)
+            Self.raise(lastUnanswered, to: start)
         }
         return response
     }
@@ -38,12 +38,22 @@ final class WriteFence: Sendable {
     /// Raises the fence to the time that a request carries. A time in the future is ignored, because it would block all writes.
     func raise(to stamp: Stamp, _ clock: ClusterClock) {
         guard stamp.clock > fence.load(ordering: .relaxed), stamp.clock <= clock.reading() else { return }
-        fence.max(stamp.clock, ordering: .relaxed)
+        Self.raise(fence, to: stamp.clock)
     }
 
     /// Whether a write must be refused. Call this under the store's lock.
     /// - Parameter start: When the attempt began, or zero if the write is never repeated.
     func rejects(start: Stamp) -> Bool {
-        start.clock != 0 && start.clock <= fence.load(ordering: .relaxed)
+        start.clock != .zero && start.clock <= fence.load(ordering: .relaxed)
+    }
+
+    /// Sets `reading` to `minimum`, unless it is already at least that high.
+    private static func raise(_ reading: borrowing Atomic<ClockReading>, to minimum: ClockReading) {
+        var current = reading.load(ordering: .relaxed)
+        while current < minimum {
+            let result = reading.compareExchange(expected: current, desired: minimum, ordering: .relaxed)
+            guard !result.exchanged else { return }
+            current = result.original
+        }
     }
 }

@@ -11,10 +11,10 @@ package final class LeaseKeeper: Sendable {
     let duration: Duration
     private let writeDuration: Duration
     package let isolationTimeout: Duration
-    /// The time at which reads must stop, in monotonic milliseconds.
-    private let validUntil = Atomic<UInt64>(0)
-    /// The time at which writes must stop, in monotonic milliseconds.
-    private let writableUntil = Atomic<UInt64>(0)
+    /// The time at which reads must stop.
+    private let validUntil = Atomic<MonotonicTime>(.zero)
+    /// The time at which writes must stop.
+    private let writableUntil = Atomic<MonotonicTime>(.zero)
     private let publishedGeneration = Atomic<UInt64>(0)
 
     private static let renewalsPerWriteDuration = 4
@@ -33,10 +33,10 @@ package final class LeaseKeeper: Sendable {
     }
 
     /// Whether this peer holds its lease and may serve its data. This reads the clock, so it is correct even right after a pause.
-    package var isHeld: Bool { ClusterClock.coarseMilliseconds < validUntil.load(ordering: .acquiring) }
+    package var isHeld: Bool { ClusterClock.coarseNow < validUntil.load(ordering: .acquiring) }
 
     /// Whether the lease has been renewed recently enough for a write.
-    package var allowsWrites: Bool { ClusterClock.coarseMilliseconds < writableUntil.load(ordering: .acquiring) }
+    package var allowsWrites: Bool { ClusterClock.coarseNow < writableUntil.load(ordering: .acquiring) }
 
     /// Changes whenever the lease lapses.
     var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
@@ -44,17 +44,17 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
 
-    /// The other peer of a cluster of two, if losing it has made the lease lapse. The duration is in nanoseconds.
-    package var lostPartner: (id: PeerID, unresponsiveFor: Int64)? {
-        state.withLock { $0.lease.lostPartner(now: ClusterClock.monotonicNanoseconds) }
+    /// The other peer of a cluster of two, if losing it has made the lease lapse.
+    package var lostPartner: (id: PeerID, unresponsiveFor: TimeSpan)? {
+        state.withLock { $0.lease.lostPartner(now: ClusterClock.monotonicNow) }
     }
 
     /// Whether this peer is in a minority and `other` is unresponsive. In that case, writes to `other` are rejected instead of being sent.
     /// The caller can then be sure that they had no effect.
     func isCutOff(from other: PeerID) -> Bool {
         guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
-        let idleNanoseconds = ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds
-        return idleNanoseconds > duration.nanosecondsSaturating / 2
+        let idleTime = ClusterClock.monotonicNow - connection.lastReceivedAt
+        return idleTime > TimeSpan(duration) / 2
     }
 
     /// Makes the lease permanent, for a peer that runs without a network.
@@ -75,10 +75,10 @@ package final class LeaseKeeper: Sendable {
     }
 
     /// Passes an event to the lease, and wakes the replicator if the status has changed. This may be called on an event loop.
-    package func update(_ change: (inout OwnershipLease, _ now: Int64) -> Void) {
+    package func update(_ change: (inout OwnershipLease, _ now: MonotonicTime) -> Void) {
         let hasChanged = state.withLock { state in
             let before = state.lease.generation
-            change(&state.lease, ClusterClock.monotonicNanoseconds)
+            change(&state.lease, ClusterClock.monotonicNow)
             publish(state)
             return state.lease.generation != before
         }
@@ -92,7 +92,7 @@ package final class LeaseKeeper: Sendable {
     func reportChanges(to handle: (ReplicaMachine.Input) -> Void) {
         let change = state.withLock { state in
             // Tick the lease first. If the process was paused, ``ReplicaMachine`` must learn of that before it handles any other input.
-            state.lease.tick(now: ClusterClock.monotonicNanoseconds)
+            state.lease.tick(now: ClusterClock.monotonicNow)
             publish(state)
             return state.lease.pendingChange
         }
@@ -105,11 +105,12 @@ package final class LeaseKeeper: Sendable {
     }
 
     private func publish(_ state: State) {
-        func milliseconds(_ nanoseconds: Int64) -> UInt64 {
-            state.isPermanent ? .max : UInt64(max(0, nanoseconds / 1_000_000))
+        // The limits are compared with the coarse clock, which counts whole milliseconds.
+        func published(_ limit: MonotonicTime) -> MonotonicTime {
+            state.isPermanent ? .distantFuture : limit.roundedDownToMilliseconds
         }
-        validUntil.store(milliseconds(state.lease.validUntil), ordering: .releasing)
-        writableUntil.store(milliseconds(state.lease.writableUntil), ordering: .releasing)
+        validUntil.store(published(state.lease.validUntil), ordering: .releasing)
+        writableUntil.store(published(state.lease.writableUntil), ordering: .releasing)
         publishedGeneration.store(state.lease.generation, ordering: .releasing)
     }
 
@@ -151,8 +152,8 @@ package final class LeaseKeeper: Sendable {
             voters = lease.voters
         }
         logIsolation(to: cluster.logger)
-        let sentAt = ClusterClock.monotonicNanoseconds
-        let deadline = sentAt &+ duration.nanosecondsSaturating
+        let sentAt = ClusterClock.monotonicNow
+        let deadline = sentAt + TimeSpan(duration)
         for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each

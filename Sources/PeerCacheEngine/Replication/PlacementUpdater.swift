@@ -5,8 +5,8 @@ package final class PlacementUpdater: Sendable {
     /// The number of copies to assume if this peer has no primary-backup cache. Such a peer still holds slots for other peers' caches.
     package static let defaultCopies = 2
     /// After building a placement, the updater pauses for this multiple of the build's duration, up to a limit. See ``followMembers(_:)``.
-    private static let pauseFactor: Int64 = 9
-    private static let pauseNanosecondsMax: Int64 = 100_000_000
+    private static let pauseFactor = 9
+    private static let pauseMax = TimeSpan.milliseconds(100)
 
     private let lock = Lock(())
     private let cluster: Cluster
@@ -53,11 +53,11 @@ package final class PlacementUpdater: Sendable {
             if let current = before.view, current.version >= view.version {
                 return false
             }
-            cluster.directory.updateMembers(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
+            cluster.directory.updateMembers(view.members.map(\.record.id), now: ClusterClock.monotonicNow)
             let hasChanged = before.view?.digest != view.digest
             guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
             if hasChanged {
-                lostSlots.update(view, after: before, now: cluster.milliseconds)
+                lostSlots.update(view, after: before, now: cluster.time)
             }
             publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
             replicator.lease.update { lease, now in lease.update(view, now: now) }
@@ -142,15 +142,15 @@ package final class PlacementUpdater: Sendable {
             }
             // Building a large placement is expensive, and a rolling deploy triggers many builds. A pause after each build limits the cost
             // to a tenth of a core. The pause is at most 100 ms, because requests for moved keys wait until the peers' placements match.
-            var elapsed: Int64 = 0
+            var elapsed = TimeSpan.zero
             await writes.gate.whileClosed {
-                let startedAt = ClusterClock.monotonicNanoseconds
+                let startedAt = ClusterClock.monotonicNow
                 if update(view: view) {
-                    elapsed = ClusterClock.monotonicNanoseconds - startedAt
+                    elapsed = ClusterClock.monotonicNow - startedAt
                 }
             }
-            let pause = min(Self.pauseFactor * elapsed, Self.pauseNanosecondsMax)
-            try? await ClusterClock.sleep(for: .nanoseconds(pause))
+            let pause = min(elapsed * Self.pauseFactor, Self.pauseMax)
+            try? await ClusterClock.sleep(for: pause.duration)
         }
     }
 

@@ -179,7 +179,7 @@ package final class ReplicaWriter: Sendable {
     /// store can expire a value 64 ms too early, and the peers' clocks can differ by another 64 ms.
     private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
-        let nextTick = cluster.clock.tick().later(by: 1)
+        let nextTick = cluster.clock.tick().later(by: TickSpan(ticks: 1))
         return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: nextTick) == nil
     }
 }

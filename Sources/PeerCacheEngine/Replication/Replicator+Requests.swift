@@ -64,7 +64,7 @@ extension Replicator {
 
     private func pull(
         _ pull: PullRequest,
-        since: UInt64,
+        since: ClockReading,
         placement: UInt64,
         _ other: PeerID,
         call: ReplicaMachine.CallID
@@ -141,7 +141,7 @@ extension Replicator {
         if case .found(let found) = fetched, (cache.descriptor.version(of: found), found.stamp) >= (deferred.version, deferred.stamp) {
             let ttl: Duration?
             if found.stamp == deferred.stamp {
-                ttl = deferred.ttlMilliseconds.map(Duration.init(milliseconds:))
+                ttl = deferred.ttl?.duration
             } else {
                 ttl = cache.entries.ttl(of: found)
             }
@@ -246,7 +246,7 @@ extension Replicator {
 extension Content {
     /// Copies a stored entry. `bytes` contains its tags followed by its value.
     fileprivate init(_ info: EntryInfo, _ bytes: UnsafeRawBufferPointer) {
-        let ttl = info.ttlMilliseconds.map(Duration.init(milliseconds:))
+        let ttl = info.ttl?.duration
         if info.isAbsence {
             self = .absence(ttl: ttl ?? .zero)
             return

@@ -54,7 +54,7 @@ extension Replicator {
 
     /// Sends only the slots that ``ReplicaMachine`` holds. The store may hold other slots, but only for strict caches. If those slots were
     /// sent, the requester would conclude that they have no primary-backup entries.
-    private func serveTakeover(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64, placement: UInt64) {
+    private func serveTakeover(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: ClockReading, placement: UInt64) {
         let requester = reply.connection.peer
         func sendablePart() -> PullRequest? {
             state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }
@@ -86,7 +86,13 @@ extension Replicator {
     }
 
     /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
-    private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
+    private func send(
+        _ pull: PullRequest,
+        _ reply: Reply,
+        withExpired: Bool,
+        since: ClockReading = .zero,
+        if isValid: () -> Bool = { true }
+    ) {
         guard let batch = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else {
             reply.reject(.notReplica)
             return

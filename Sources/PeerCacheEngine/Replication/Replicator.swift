@@ -140,13 +140,13 @@ package final class Replicator: Sendable {
     }
 
     /// Produces the response to another peer's request for a slot report.
-    /// - Parameter deadline: The monotonic time in nanoseconds at which the requester gives up.
+    /// - Parameter deadline: The time at which the requester gives up.
     /// - Returns: `nil` if the placements differ or the deadline has passed. If a busy peer answered expired requests, it would have no
     ///   time left for current ones.
-    package func respond(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> SlotReport? {
+    package func respond(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: MonotonicTime) -> SlotReport? {
         var calls: [ReplicaMachine.Effect] = []
         let report = state.withLock { state -> SlotReport? in
-            guard state.machine.digest == placement, ClusterClock.monotonicNanoseconds < deadline else { return nil }
+            guard state.machine.digest == placement, ClusterClock.monotonicNow < deadline else { return nil }
             markMisses(&state)
             lease.reportChanges { calls += step($0, &state) }
             var effects: [ReplicaMachine.Effect] = []

@@ -40,7 +40,7 @@ struct BatchItems: Sendable {
             var metadata: WireItem.NearCacheMetadata?
             if near != nil {
                 let tags = withTags ? loaded.tags : .empty
-                metadata = WireItem.NearCacheMetadata(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+                metadata = WireItem.NearCacheMetadata(stamp: loaded.stamp, ttl: loaded.ttl, tags: tags)
             }
             loaded.bytes.withUnsafeReadableBytes { append(index, $0, metadata) }
         case .absent:

@@ -66,7 +66,7 @@ package final class CacheResponder: Sendable {
                     borrowed: value,
                     tags: tags,
                     stamp: info.stamp,
-                    ttlMilliseconds: entries.millisecondsLeft(info),
+                    ttl: entries.timeLeft(info),
                     nearNumber: near
                 )
             }
@@ -97,7 +97,7 @@ package final class CacheResponder: Sendable {
             reply.reject(.notReplica)
             return
         }
-        reply.send(.absent(known: entries.latestKnownStamp(request.view), ttlMilliseconds: entries.cachedAbsenceTTL(request.key)))
+        reply.send(.absent(known: entries.latestKnownStamp(request.view), ttl: entries.cachedAbsenceTTL(request.key)))
     }
 
     /// Answers with a large stored value. The value is copied off the event loop, and only when the connection has room for it.
@@ -147,7 +147,7 @@ package final class CacheResponder: Sendable {
         case .value, .tooLarge:
             reply.reject(.valueTooLarge)
         case .absent(let ttl):
-            reply.send(.absent(miss: miss, ttlMilliseconds: ttl))
+            reply.send(.absent(miss: miss, ttl: ttl))
         case .lease(let lease):
             reply.send(.load(lease: lease.number, replacing: lease.old, miss: miss))
         case .notServing:

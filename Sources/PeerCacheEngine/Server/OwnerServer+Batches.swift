@@ -76,7 +76,7 @@ extension OwnerServer {
                 items.append(index, value, nil)
                 return
             }
-            var metadata = WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: entries.millisecondsLeft(info))
+            var metadata = WireItem.NearCacheMetadata(stamp: info.stamp, ttl: entries.timeLeft(info))
             if !tags.isEmpty {
                 metadata.tags = ValueTags(tags) ?? .tooMany
             }
@@ -127,9 +127,9 @@ extension OwnerServer {
     }
 
     /// Returns the monotonic time by which a batch's loads should end. A tenth of the request's timeout is reserved for the network.
-    private func loadDeadline(of request: CacheRequest) -> Int64 {
-        guard let timeout = request.message.timeout else { return .max }
-        return ClusterClock.monotonicNanoseconds &+ (timeout / 10 * 9)
+    private func loadDeadline(of request: CacheRequest) -> MonotonicTime {
+        guard let timeout = request.message.timeout else { return .distantFuture }
+        return ClusterClock.monotonicNow + (timeout / 10 * 9)
     }
 
     /// Loads one key of a batch. Throws if the batch must not continue.
@@ -173,7 +173,7 @@ extension OwnerServer {
             let key = HashedKey(bytes: Array(keyBytes), hash: cache.secret.hash(keyBytes))
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: start.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
-            let write = KeyOwner.Write(content: content, deadlineMilliseconds: request.message.writeLimit, start: start)
+            let write = KeyOwner.Write(content: content, writeLimit: request.message.writeLimit, start: start)
             let stored = keyOwner.writeNow(write, to: key)
             if firstStamp == .zero {
                 firstStamp = stored.stamp

@@ -4,7 +4,7 @@ extension OwnerServer {
         writes.fence.raise(to: fence, cluster.clock)
         let write = KeyOwner.Write(
             content: Content(request.message.content),
-            deadlineMilliseconds: request.message.writeLimit,
+            writeLimit: request.message.writeLimit,
             start: start
         )
         serve(write, to: request.key, usesNear: usesNear, request.reply, request.callers)
@@ -15,7 +15,7 @@ extension OwnerServer {
             request.reply.reject(.clockSkew)
             return
         }
-        let write = KeyOwner.Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp)
+        let write = KeyOwner.Write(content: .tombstone(), writeLimit: request.message.writeLimit, olderThan: stamp)
         serve(write, to: request.key, request.reply, request.callers)
     }
 
@@ -79,7 +79,7 @@ extension OwnerServer {
             statistics.counters.add(.served)
         }
 
-        let deadline = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
+        let deadline = ClusterClock.monotonicNow + (request.message.timeout ?? .zero)
         request.callers.start(reply) { [self] in
             let lockToken = needsUpdateLock ? await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
             guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken) else {
@@ -87,7 +87,7 @@ extension OwnerServer {
                 return
             }
             // Release the update lock if the caller timed out while waiting for it.
-            if ClusterClock.monotonicNanoseconds > deadline {
+            if ClusterClock.monotonicNow > deadline {
                 keyOwner.updateQueue.release(key.bytes, versioned.updateLock)
             }
             reply.send(.versionedValue(versioned))
@@ -109,7 +109,7 @@ extension OwnerServer {
             reply.reject(.conflict)
             return
         }
-        let write = KeyOwner.Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
+        let write = KeyOwner.Write(content: content, writeLimit: request.message.writeLimit, versionedValue: versioned)
         guard keyOwner.isWaitingForRenewal(key, lockedBy: versioned.updateLock) else {
             serve(write, to: key, reply, callers)
             return

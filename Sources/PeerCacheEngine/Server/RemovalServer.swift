@@ -34,7 +34,7 @@ struct RemovalServer: Sendable {
             reply.reject(.malformed)
             return
         }
-        let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
+        let latest = Stamp(clock: removals.records.map(\.clock).max() ?? .zero, origin: 0)
         guard cluster.clock.accepts(latest) else {
             reply.reject(.clockSkew)
             return

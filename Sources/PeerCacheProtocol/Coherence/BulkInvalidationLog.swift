@@ -13,7 +13,7 @@ package struct BulkInvalidationLog: Sendable {
     /// The latest `removeAll` of a cache, which removed the values up to the clock reading `clock`.
     private struct Clear {
         var position: UInt64 = 0
-        var clock: UInt64 = 0
+        var clock = ClockReading.zero
     }
 
     private struct TagRemoval {
@@ -54,7 +54,7 @@ package struct BulkInvalidationLog: Sendable {
         }
     }
 
-    package mutating func recordClear(of cache: [UInt8], through clock: UInt64) {
+    package mutating func recordClear(of cache: [UInt8], through clock: ClockReading) {
         let index = index(of: cache)
         position += 1
         let latestClock = max(clock, caches[index].clear.clock)
@@ -91,9 +91,9 @@ package struct BulkInvalidationLog: Sendable {
         for cache in caches {
             let newestFirst = cache.tags.reversed()
             let tags = newestFirst.prefix { $0.position > start }.map(\.record)
-            let clearedThrough = cache.clear.position > start ? cache.clear.clock : 0
+            let clearedThrough = cache.clear.position > start ? cache.clear.clock : .zero
             let isIncomplete = cache.discardedThrough > start
-            guard clearedThrough > 0 || !tags.isEmpty || isIncomplete else { continue }
+            guard clearedThrough > .zero || !tags.isEmpty || isIncomplete else { continue }
             confirmation.removals.append(.init(cache: cache.name, clearedThrough: clearedThrough, tags: tags, isIncomplete: isIncomplete))
         }
         return confirmation

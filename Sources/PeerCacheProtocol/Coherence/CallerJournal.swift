@@ -69,7 +69,7 @@ package struct CallerJournal: Sendable {
     }
 
     /// Removes the entries that `owner` has replicated, up to the given clock reading. This is linear in the owner's number of entries.
-    package mutating func removeReplicated(through clock: UInt64, by owner: PeerID) {
+    package mutating func removeReplicated(through clock: ClockReading, by owner: PeerID) {
         guard let entries = take(of: owner) else { return }
         for entry in entries where entry.stamp.clock > clock {
             _ = record(entry, at: owner)

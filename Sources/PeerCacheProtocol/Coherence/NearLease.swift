@@ -1,26 +1,28 @@
+package import PeerCacheCore
+
 /// A reader's right to keep using its near-cache entries from one owner (`protocol.md, "Near cache"`).
 ///
 /// While the entries are in use, the reader regularly sends the owner a ``NearRenewal``. The response shows that the reader knew of every
 /// change when it sent the request, so its remaining entries were current at that time. They may then be used until `nearFor` after that
 /// time. Counting from the request keeps this true however long the response is delayed.
 ///
-/// This is a pure state machine. All times are monotonic milliseconds.
+/// This is a pure state machine.
 package struct NearLease: Sendable {
     /// Each reported read pays for this much time of renewals, so that rare reads cannot cause many more messages than they save.
-    private static let creditPerRead: UInt64 = 1_000
+    private static let creditPerRead = TimeSpan.seconds(1)
     /// Renewals stop at most this long after the last read.
-    package static let creditMax: UInt64 = 10_000
+    package static let creditMax = TimeSpan.seconds(10)
     /// A renewal is full once its keys take 64 KiB.
     private static let keyBytesMax = 64 << 10
 
-    /// The time at which the latest confirmed renewal was sent, or 0 if none has been confirmed.
-    package private(set) var confirmedAt: UInt64 = 0
+    /// The time at which the latest confirmed renewal was sent, or `nil` if none has been confirmed.
+    package private(set) var confirmedAt: MonotonicTime?
     /// The position in the owner's ``BulkInvalidationLog`` up to which this reader has applied the events.
     private var position: UInt64 = 0
     /// The time at which renewals stop, unless there are more reads.
-    private var activeUntil: UInt64 = 0
+    private var activeUntil = MonotonicTime.zero
     /// The time at which the latest renewal was sent.
-    private var sentAt: UInt64?
+    private var sentAt: MonotonicTime?
     private var isWaiting = false
 
     // The reads to report in the next renewal.
@@ -34,7 +36,7 @@ package struct NearLease: Sendable {
 
     /// Records a read for the next renewal. If that renewal is full, the read is not reported. A hot key is read again soon anyway.
     /// - Parameter clock: The clock reading in the stamp of the near-cache entry.
-    package mutating func recordRead(of key: UnsafeRawBufferPointer, in cache: [UInt8], clock: UInt64, now: UInt64) {
+    package mutating func recordRead(of key: UnsafeRawBufferPointer, in cache: [UInt8], clock: ClockReading, now: MonotonicTime) {
         let extended = max(activeUntil, now) + Self.creditPerRead
         activeUntil = min(extended, now + Self.creditMax)
         guard !isFull else { return }
@@ -51,7 +53,7 @@ package struct NearLease: Sendable {
 
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
     /// - Parameter interval: The time between two renewals.
-    package mutating func beginRenewal(now: UInt64, interval: UInt64) -> NearRenewal? {
+    package mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
         guard !isWaiting, now < activeUntil else { return nil }
         // A full renewal is sent early.
         if !isFull, let sentAt, now < sentAt + interval {

@@ -4,9 +4,9 @@ package import PeerCacheCore
 /// It waits until all earlier writes have been sent, and then asks each replica to confirm that it has received them.
 package struct ReplicationProgress: Sendable {
     /// The replicas have all writes up to this clock reading.
-    package private(set) var replicatedThrough: UInt64 = 0
+    package private(set) var replicatedThrough = ClockReading.zero
     /// The clock reading at which the running round began, or `nil` if no round is running.
-    private var round: UInt64?
+    private var round: ClockReading?
     // `writers` and `sent` are double-buffered. New writes go into one buffer, while the running round checks the other.
     /// The number of unfinished writes.
     private var writers = [0, 0]
@@ -44,7 +44,7 @@ package struct ReplicationProgress: Sendable {
 
     /// Begins a round, unless one is running or there is nothing to confirm.
     /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
-    package mutating func beginRound(clock: UInt64) {
+    package mutating func beginRound(clock: ClockReading) {
         guard round == nil else { return }
         let hasNewWrites = writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty
         guard hasNewWrites || didLastRoundFail else { return }
@@ -55,7 +55,7 @@ package struct ReplicationProgress: Sendable {
 
     /// Resets the progress when earlier clock readings have become invalid.
     package mutating func reset() {
-        replicatedThrough = 0
+        replicatedThrough = .zero
         round = nil
     }
 

@@ -11,11 +11,11 @@ package struct SharerDirectory: Sendable {
         /// The bit mask of sharers. Zero marks a free entry.
         var sharers: UInt64 = 0
         /// The clock reading of the newest stamp that was shared.
-        var clock: UInt64 = 0
-        /// The time at which the last near-cache entry expires, in milliseconds.
-        var expiresAt: UInt64 = 0
+        var clock = ClockReading.zero
+        /// The time at which the last near-cache entry expires.
+        var expiresAt = MonotonicTime.zero
 
-        func isFree(at now: UInt64) -> Bool {
+        func isFree(at now: MonotonicTime) -> Bool {
             sharers == 0 || expiresAt <= now
         }
     }
@@ -48,8 +48,14 @@ package struct SharerDirectory: Sendable {
     /// Records that a key's value is being sent to `sharers`, in O(1). If another entry had to be evicted, returns that entry.
     /// - Parameters:
     ///   - clock: The clock reading of the value's stamp.
-    ///   - until: The time at which the near-cache entries expire. Like `now`, it is in milliseconds.
-    package mutating func recordSharers(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> EvictedEntry? {
+    ///   - until: The time at which the near-cache entries expire.
+    package mutating func recordSharers(
+        _ hash: UInt64,
+        clock: ClockReading,
+        with sharers: UInt64,
+        until: MonotonicTime,
+        now: MonotonicTime
+    ) -> EvictedEntry? {
         if entries.isEmpty {
             entries = Array(repeating: Entry(), count: capacity)
         }
@@ -68,7 +74,7 @@ package struct SharerDirectory: Sendable {
     }
 
     /// Postpones the expiry of a key's entry, so that a full set evicts other entries first.
-    package mutating func extend(_ hash: UInt64, until: UInt64) {
+    package mutating func extend(_ hash: UInt64, until: MonotonicTime) {
         guard !entries.isEmpty else { return }
         for index in setIndices(for: hash) where entries[index].hash == hash {
             entries[index].expiresAt = max(entries[index].expiresAt, until)
@@ -76,7 +82,7 @@ package struct SharerDirectory: Sendable {
     }
 
     /// Returns the sharers to notify of a change, in O(1). Removes the key's entry, unless a sharer already has the new value.
-    package mutating func sharersToInvalidate(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
+    package mutating func sharersToInvalidate(_ hash: UInt64, clock: ClockReading, now: MonotonicTime) -> UInt64 {
         guard !entries.isEmpty, let index = index(of: hash) else { return 0 }
         let entry = entries[index]
         if entry.clock < clock {
@@ -86,7 +92,7 @@ package struct SharerDirectory: Sendable {
     }
 
     /// Removes and returns the entries for all keys in `slots`, in O(capacity).
-    package mutating func removeEntries(in slots: SlotSet, now: UInt64) -> [EvictedEntry] {
+    package mutating func removeEntries(in slots: SlotSet, now: MonotonicTime) -> [EvictedEntry] {
         var removed: [EvictedEntry] = []
         for index in entries.indices {
             let entry = entries[index]
@@ -111,7 +117,7 @@ package struct SharerDirectory: Sendable {
     }
 
     /// Returns the position for a new entry. This is a free entry of the key's set if there is one, or else the one that expires first.
-    private func victimIndex(for hash: UInt64, now: UInt64) -> Int {
+    private func victimIndex(for hash: UInt64, now: MonotonicTime) -> Int {
         let indices = setIndices(for: hash)
         var victim = indices.lowerBound
         for index in indices {

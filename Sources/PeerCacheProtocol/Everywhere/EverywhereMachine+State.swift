@@ -14,7 +14,7 @@ extension EverywhereMachine {
         }
 
         let number: UInt64
-        let start: Int64
+        let start: MonotonicTime
         let kind: Kind
     }
 
@@ -27,10 +27,10 @@ extension EverywhereMachine {
         var isIncompatible = false
         /// The number of consecutive requests without a response.
         var failureCount = 0
-        /// The earliest time for a retry, in monotonic nanoseconds.
-        var retryAt = Int64.min
-        /// The time of the next periodic poll, in monotonic nanoseconds.
-        var pollAt = Int64.min
+        /// The earliest time for a retry.
+        var retryAt = MonotonicTime.distantPast
+        /// The time of the next periodic poll.
+        var pollAt = MonotonicTime.distantPast
 
         var isExcluded: Bool { isUnregistered || isIncompatible }
 
@@ -45,7 +45,7 @@ extension EverywhereMachine {
             isUnregistered = false
             isIncompatible = false
             failureCount = 0
-            retryAt = .min
+            retryAt = .distantPast
         }
     }
 }

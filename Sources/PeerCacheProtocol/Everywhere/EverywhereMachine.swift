@@ -12,28 +12,27 @@ package import PeerCacheCore
 /// stamp. The result of a local load is not relayed, because the two application versions would then keep reloading forever.
 package struct EverywhereMachine: Sendable {
     /// The interval at which an instance compares its stamp with the leader's.
-    static let pollNanoseconds: Int64 = 5_000_000_000
+    static let pollInterval = TimeSpan.seconds(5)
     /// The initial retry delay. It doubles with each failure, because each attempt may transfer a large value.
-    static let retryNanoseconds: Int64 = 100_000_000
+    static let retryDelay = TimeSpan.milliseconds(100)
     static let retryDoublingsMax = 6
     /// A lower limit that applies while a reload is waiting. Otherwise the reload could wait for seconds after a member has recovered.
     static let reloadRetryDoublingsMax = 2
     /// If an instance has no value, it asks the other members for this long before it runs the loader.
-    static let searchNanoseconds: Int64 = 3_000_000_000
+    static let searchTimeout = TimeSpan.seconds(3)
     /// The time after which a load counts as failed.
-    package static let loadNanoseconds: Int64 = 60_000_000_000
+    package static let loadTimeout = TimeSpan.seconds(60)
     /// The pause after a failed load.
-    static let loadPauseNanoseconds: Int64 = 2_000_000_000
+    static let loadPause = TimeSpan.seconds(2)
     /// The longest time that a new reload waits for the previous reload to finish. All reloads that arrive meanwhile share one load.
-    static let reloadDelayNanoseconds: Int64 = 1_000_000_000
+    static let reloadDelay = TimeSpan.seconds(1)
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
     /// The leader's loader may fail, so the other members load too. Each waits this much longer than the previous member in the ranking.
-    static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
-    private static let nanosecondsPerMillisecond: Int64 = 1_000_000
+    static let leaderFallbackDelay = TimeSpan.seconds(10)
 
     private let seed: UInt64
-    private let refreshMilliseconds: UInt64
+    private let refreshInterval: TimeSpan
     /// The stamp of the newest value that this instance has, or zero if it has none.
     package private(set) var latestStamp = Stamp.zero
     /// The stamp of the value that readers see. It differs from ``latestStamp`` only during a deploy that changes the type's fields.
@@ -46,7 +45,7 @@ package struct EverywhereMachine: Sendable {
     /// The members of `electableByHash` that are neither unregistered nor incompatible.
     private var ranked: [PeerID] = []
     private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
-    private var searchDeadline: Int64?
+    private var searchDeadline: MonotonicTime?
     /// Loads are numbered in the order in which they start.
     private var lastStartedLoad: UInt64 = 0
     private var lastSuccessfulLoad: UInt64 = 0
@@ -55,16 +54,16 @@ package struct EverywhereMachine: Sendable {
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a load fails, no new load starts before this time unless a caller requests a reload.
-    private var loadRetryAt = Int64.min
+    private var loadRetryAt = MonotonicTime.distantPast
     /// The number of callers of ``reload()`` that are still waiting.
     private var waitingReloads = 0
     /// The load that those callers wait for.
     private var awaitedLoad: UInt64 = 0
 
-    /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
-    package init(name: String, refreshMilliseconds: UInt64) {
+    /// - Parameter refreshInterval: The age at which the value is refreshed.
+    package init(name: String, refreshInterval: TimeSpan) {
         seed = publicHash(name)
-        self.refreshMilliseconds = refreshMilliseconds
+        self.refreshInterval = refreshInterval
     }
 
     // MARK: Members
@@ -77,7 +76,7 @@ package struct EverywhereMachine: Sendable {
         for id in new.others {
             var state = others[id] ?? MemberState()
             // Poll now. A member may have missed a value when a peer died or rejoined. A newly deployed member may have a newer value.
-            state.pollAt = .min
+            state.pollAt = .distantPast
             state.readmit()
             updated[id] = state
         }
@@ -113,15 +112,15 @@ package struct EverywhereMachine: Sendable {
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
         if searchDeadline == nil {
-            searchDeadline = now.nanoseconds &+ Self.searchNanoseconds
+            searchDeadline = now.monotonic + Self.searchTimeout
         }
 
         var effects: [Effect] = []
-        startComparisons(with: members, now: now.nanoseconds, &effects)
-        timeOutLoads(now: now.nanoseconds, &effects)
+        startComparisons(with: members, now: now.monotonic, &effects)
+        timeOutLoads(now: now.monotonic, &effects)
         if let kind = nextLoadKind(now) {
             lastStartedLoad += 1
-            loads.append(Load(number: lastStartedLoad, start: now.nanoseconds, kind: kind))
+            loads.append(Load(number: lastStartedLoad, start: now.monotonic, kind: kind))
             effects.append(.load(number: lastStartedLoad))
         }
         return effects
@@ -129,7 +128,7 @@ package struct EverywhereMachine: Sendable {
 
     private var hasValue: Bool { latestStamp > .zero }
 
-    private mutating func startComparisons(with members: Members, now: Int64, _ effects: inout [Effect]) {
+    private mutating func startComparisons(with members: Members, now: MonotonicTime, _ effects: inout [Effect]) {
         // An instance without a value asks one member at a time, because every member that it asks would send the whole value.
         if !hasValue, members.others.contains(where: { others[$0]?.hasRequestInFlight == true }) {
             return
@@ -159,10 +158,10 @@ package struct EverywhereMachine: Sendable {
         }
     }
 
-    private mutating func timeOutLoads(now: Int64, _ effects: inout [Effect]) {
-        while let oldest = loads.first, now &- oldest.start >= Self.loadNanoseconds {
+    private mutating func timeOutLoads(now: MonotonicTime, _ effects: inout [Effect]) {
+        while let oldest = loads.first, now - oldest.start >= Self.loadTimeout {
             loads.removeFirst()
-            loadRetryAt = now &+ Self.loadPauseNanoseconds
+            loadRetryAt = now + Self.loadPause
             effects.append(.timeOut(number: oldest.number))
         }
     }
@@ -170,14 +169,14 @@ package struct EverywhereMachine: Sendable {
     /// Returns the load to start now, if any. Reloads and local loads start even while a refresh is running, because the refresh may hang.
     private func nextLoadKind(_ now: Instant) -> Load.Kind? {
         let hasRecentLoad = loads.contains { load in
-            load.kind != .refresh && now.nanoseconds &- load.start < Self.reloadDelayNanoseconds
+            load.kind != .refresh && now.monotonic - load.start < Self.reloadDelay
         }
         guard loads.count < Self.runningMax, !hasRecentLoad else { return nil }
         if awaitedLoad > lastStartedLoad {
             return .reload
         }
 
-        guard now.nanoseconds >= loadRetryAt else { return nil }
+        guard now.monotonic >= loadRetryAt else { return nil }
         if loads.isEmpty, isDue(now) {
             return .refresh
         }
@@ -190,18 +189,17 @@ package struct EverywhereMachine: Sendable {
     /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.
     private func isDue(_ now: Instant) -> Bool {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
-        let fallbackDelay = Int64(position) * Self.leaderFallbackNanoseconds
+        let fallbackDelay = Self.leaderFallbackDelay * position
         if hasValue {
-            let leaderDueAt = latestStamp.milliseconds + refreshMilliseconds
-            let dueAt = leaderDueAt + UInt64(fallbackDelay / Self.nanosecondsPerMillisecond)
-            return dueAt <= now.clusterMilliseconds
+            let leaderDueAt = latestStamp.time + refreshInterval
+            return leaderDueAt + fallbackDelay <= now.reading.time
         }
 
         if position == 0, hasAskedAllMembers {
             return true
         }
-        let deadline = searchDeadline ?? .max
-        return now.nanoseconds &- fallbackDelay >= deadline
+        let deadline = searchDeadline ?? .distantFuture
+        return now.monotonic - fallbackDelay >= deadline
     }
 
     private var hasAskedAllMembers: Bool {
@@ -244,7 +242,7 @@ package struct EverywhereMachine: Sendable {
         // Running loads have stamps from the old clock, so they count as failed.
         loads = []
         lastSuccessfulLoad = 0
-        loadRetryAt = .min
+        loadRetryAt = .distantPast
         visibleStamp = .zero
         completeStamp = .zero
         electableByHash = []
@@ -274,8 +272,8 @@ package struct EverywhereMachine: Sendable {
     package mutating func answered(by id: PeerID, _ response: Response, now: Instant) {
         guard var other = others[id] else { return }
         other.hasRequestInFlight = false
-        other.pollAt = now.nanoseconds &+ Self.pollNanoseconds
-        let retryAt = now.nanoseconds &+ Self.retryNanoseconds
+        other.pollAt = now.monotonic + Self.pollInterval
+        let retryAt = now.monotonic + Self.retryDelay
         let wasExcluded = other.isExcluded
         if response != .none {
             other.failureCount = 0
@@ -293,13 +291,13 @@ package struct EverywhereMachine: Sendable {
             other.isIncompatible = true
         case .unknownMember:
             other.retryAt = retryAt
-            other.pollAt = .min
+            other.pollAt = .distantPast
         case .none:
             let doublingsMax = hasWaitingReloads ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax
             let doublings = min(other.failureCount, doublingsMax)
-            other.retryAt = now.nanoseconds &+ (Self.retryNanoseconds << doublings)
+            other.retryAt = now.monotonic + Self.retryDelay * (1 << doublings)
             other.failureCount += 1
-            other.pollAt = .min
+            other.pollAt = .distantPast
         }
         others[id] = other
         if other.isExcluded != wasExcluded {
@@ -315,10 +313,10 @@ package struct EverywhereMachine: Sendable {
         guard let index = loads.firstIndex(where: { $0.number == number }) else { return .obsolete }
         let load = loads.remove(at: index)
         guard let stamp else {
-            loadRetryAt = now.nanoseconds &+ Self.loadPauseNanoseconds
+            loadRetryAt = now.monotonic + Self.loadPause
             return .failed
         }
-        loadRetryAt = .min
+        loadRetryAt = .distantPast
 
         switch load.kind {
         case .refresh, .reload:

@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// Decides which peer a caller contacts, how long it waits, and when it gives up (`protocol.md, "Primary-backup caches"`).
 ///
 /// Each operation on a primary-backup cache has one ``deadline``. Retries, redirects and placement changes never extend it. This is a pure
-/// state machine that both the library and the simulator drive. All times are monotonic nanoseconds.
+/// state machine that both the library and the simulator drive.
 package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
@@ -22,7 +22,7 @@ package struct CallerOperation: Sendable {
         /// Read from the replicas, because the owner is not responding.
         case readReplicas(of: PeerID)
         /// Wait for a new placement, or for a connection to the given peer.
-        case wait(for: PeerID?, nanoseconds: Int64)
+        case wait(for: PeerID?, timeout: TimeSpan)
         /// Stop contacting other peers, and finish the read with this peer's own loader if it has one.
         case load
         case fail
@@ -54,25 +54,24 @@ package struct CallerOperation: Sendable {
         case timedOut
     }
 
-    private static let millisecond: Int64 = 1_000_000
     /// The shortest timeout that an operation can have. A takeover needs a few round trips, so without this minimum a short
     /// `requestTimeout` would fail every call during a takeover. A read also waits this long for a takeover before it runs its own loader.
-    package static let minimumTimeout = 1_000 * millisecond
+    package static let minimumTimeout = TimeSpan.milliseconds(1_000)
     /// The time within which most clusters replace an owner that was killed.
-    private static let typicalFailover = 300 * millisecond
+    private static let typicalFailover = TimeSpan.milliseconds(300)
     /// The maximum number of unanswered attempts per write. There is a limit because the write itself may be crashing the owners.
     private static let maxUnanswered = 3
     /// The shortest delay before a refused request is retried. A takeover usually fetches the slot within one round trip.
-    private static let takeoverBackoffMin = 2 * millisecond
+    private static let takeoverBackoffMin = TimeSpan.milliseconds(2)
     /// The shortest delay if the placements differ, because the peers must first synchronize their member lists.
-    private static let mismatchBackoffMin = 20 * millisecond
-    private static let backoffMax = 50 * millisecond
+    private static let mismatchBackoffMin = TimeSpan.milliseconds(20)
+    private static let backoffMax = TimeSpan.milliseconds(50)
     /// Between these limits, the delay is the age of the operation divided by this number.
-    private static let backoffDivisor: Int64 = 4
+    private static let backoffDivisor = 4
 
     private let kind: Kind
-    private let startedAt: Int64
-    package let deadline: Int64
+    private let startedAt: MonotonicTime
+    package let deadline: MonotonicTime
     private var target: PeerID?
     /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
     private var stepAfterTimeout: Step?
@@ -86,15 +85,15 @@ package struct CallerOperation: Sendable {
     package var isAmbiguous: Bool { unansweredWrites > 0 }
 
     /// - Parameter limit: The deadline of the call that this operation is part of.
-    package init(_ kind: Kind, timeout: Int64, now: Int64, limit: Int64 = .max) {
+    package init(_ kind: Kind, timeout: TimeSpan, now: MonotonicTime, limit: MonotonicTime = .distantFuture) {
         self.kind = kind
         startedAt = now
         let duration = kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout)
-        deadline = min(now &+ duration, limit)
+        deadline = min(now + duration, limit)
     }
 
     /// - Parameter owner: The key's owner in the current placement.
-    package mutating func next(after event: Event, owner: PeerID?, now: Int64) -> Step {
+    package mutating func next(after event: Event, owner: PeerID?, now: MonotonicTime) -> Step {
         let hasTime = now < deadline
         switch event {
         case .started:
@@ -135,14 +134,14 @@ package struct CallerOperation: Sendable {
         }
     }
 
-    private mutating func nextAfterUnansweredRead(from target: PeerID, now: Int64) -> Step {
+    private mutating func nextAfterUnansweredRead(from target: PeerID, now: MonotonicTime) -> Step {
         guard lastFailure != .timedOut, !hasRetried, now < deadline else { return .readReplicas(of: target) }
         hasRetried = true
         // Retry the read once, because a new connection to the owner may already exist.
-        return wait(for: target, atMost: 0, now: now, otherwise: .readReplicas(of: target))
+        return wait(for: target, atMost: .zero, now: now, otherwise: .readReplicas(of: target))
     }
 
-    private mutating func nextAfterUnansweredWrite(to target: PeerID, now: Int64) -> Step {
+    private mutating func nextAfterUnansweredWrite(to target: PeerID, now: MonotonicTime) -> Step {
         let unansweredMax = kind == .update ? 1 : Self.maxUnanswered
         guard now < deadline, unansweredWrites < unansweredMax else { return .fail }
         // After a timeout the old connection may still be open, so wait only for a new placement.
@@ -151,7 +150,7 @@ package struct CallerOperation: Sendable {
     }
 
     /// Waiting is worthwhile. If the owner has just joined, it will connect soon. If it has just crashed, it will be replaced soon.
-    private mutating func waitForOwnerAfterMiss(now: Int64) -> Step {
+    private mutating func waitForOwnerAfterMiss(now: MonotonicTime) -> Step {
         if lastFailure != .timedOut {
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
             return wait(for: target, atMost: waitsForSuccessor ? .max : Self.typicalFailover, now: now)
@@ -177,8 +176,8 @@ package struct CallerOperation: Sendable {
     }
 
     /// - Parameter otherwise: The step that follows if the wait times out. See ``stepAfterTimeout``.
-    private mutating func wait(for peer: PeerID?, atMost nanoseconds: Int64, now: Int64, otherwise: Step? = nil) -> Step {
+    private mutating func wait(for peer: PeerID?, atMost timeout: TimeSpan, now: MonotonicTime, otherwise: Step? = nil) -> Step {
         stepAfterTimeout = otherwise
-        return .wait(for: peer, nanoseconds: min(nanoseconds, deadline - now))
+        return .wait(for: peer, timeout: min(timeout, deadline - now))
     }
 }

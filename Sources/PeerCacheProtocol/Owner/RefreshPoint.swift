@@ -14,13 +14,14 @@ package struct RefreshPoint: Hashable, Sendable {
 
     /// Whether a value is due for a refresh. Each refresh is delayed by up to `(1 - fraction) * ttl / 2`, so that values that were loaded
     /// together are not refreshed together. The delay is derived from the key and the stamp.
-    /// - Parameter leftMilliseconds: The remaining time to live, or `nil` if the value does not expire.
-    package func isReached(hash: UInt64, stamp: Stamp, leftMilliseconds: UInt64?, nowMilliseconds: UInt64) -> Bool {
-        guard let left = leftMilliseconds, left > 0 else { return false }
-        let age = nowMilliseconds > stamp.milliseconds ? nowMilliseconds - stamp.milliseconds : 0
-        let lifetime = Double(age) + Double(left)
-        let dueFraction = fraction + jitter(seed: hash ^ stamp.clock)
-        return Double(age) * Double(Self.whole) >= lifetime * Double(dueFraction)
+    /// - Parameter timeLeft: The remaining time to live, or `nil` if the value does not expire.
+    package func isReached(hash: UInt64, stamp: Stamp, timeLeft: TimeToLive?, now: WallTime) -> Bool {
+        guard let timeLeft, timeLeft > .zero else { return false }
+        let age = max(.zero, now - stamp.time)
+        let elapsed = Double(age.milliseconds)
+        let lifetime = elapsed + Double(timeLeft.milliseconds)
+        let dueFraction = fraction + jitter(seed: hash ^ stamp.clock.rawValue)
+        return elapsed * Double(Self.whole) >= lifetime * Double(dueFraction)
     }
 
     /// Returns up to half of the fraction that remains after the refresh point.

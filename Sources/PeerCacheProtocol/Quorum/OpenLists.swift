@@ -25,7 +25,7 @@ package struct OpenLists: Hashable, Sendable {
         guard let position else {
             // Copy the reported list instead of building a new one. All slots then share its arrays, which makes comparisons cheap.
             var received = list
-            received.adoptedAt = 0
+            received.adoptedAt = .zero
             received.votedPlacements = []
             received.votedAt = []
             lists.append(received)
@@ -59,13 +59,13 @@ package struct OpenLists: Hashable, Sendable {
     ///   - shared: The lists already recorded for other slots. Equal lists share their arrays, which makes comparing them cheap.
     mutating func leave(
         _ voters: [PeerID],
-        adoptedAt: UInt64,
-        since: UInt64,
+        adoptedAt: ClockReading,
+        since: ClockReading,
         placement: UInt64,
-        votedAt: UInt64?,
+        votedAt: ClockReading?,
         shared: inout Set<VoterList>
     ) {
-        let since = max(since, votedAt ?? 0)
+        let since = max(since, votedAt ?? .zero)
         var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
         list.merge(since: since)
         list.adoptedAt = adoptedAt

@@ -10,11 +10,11 @@ package struct Seal: Hashable, Sendable {
     /// The old voter lists that may still form a quorum, as far as the sender knows.
     package var lists: [OpenList]
     /// The sender's clock reading for this placement (``VoterList/since``). Future voters use it to put the placements in order.
-    package var since: UInt64
+    package var since: ClockReading
     /// Whether the sender only wants ``SealResponse/voting``. A query does not fence the receiver.
     package var isQuery: Bool
 
-    package init(placement: UInt64, slots: SlotSet, lists: [OpenList] = [], since: UInt64 = 0, isQuery: Bool = false) {
+    package init(placement: UInt64, slots: SlotSet, lists: [OpenList] = [], since: ClockReading = .zero, isQuery: Bool = false) {
         self.placement = placement
         self.slots = slots
         self.lists = lists
@@ -43,7 +43,7 @@ package struct SealResponse: Hashable, Sendable {
     /// The times at which the peer last discarded these slots.
     package var discardTimes: [SlotsSince]
     /// The responding peer's clock reading for this placement (``VoterList/since``). Older versions of the library send zero.
-    package var since: UInt64 = 0
+    package var since = ClockReading.zero
     /// The slots for which the peer knows of a vote under an earlier placement.
     package var previouslyVoted = SlotSet()
     /// The slots that the peer started empty because it found no earlier vote. Other peers are still allowed to start them empty too.

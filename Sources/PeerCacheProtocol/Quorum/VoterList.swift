@@ -10,11 +10,11 @@ package struct VoterList: Hashable, Sendable {
     package let voters: [PeerID]
     /// The time at which the reporter switched to a placement with these voters, or zero if it never did. If the reporter discarded the
     /// slot after this time, it no longer has the data that it stored as one of these voters.
-    package var adoptedAt: UInt64
+    package var adoptedAt: ClockReading
     /// The digests of the placements under which the reporter voted as one of these voters, oldest first.
     package var votedPlacements: [UInt64]
     /// For each placement in `votedPlacements`, the time at which the reporter last started voting on a slot. Zero means unknown.
-    package var votedAt: [UInt64]
+    package var votedAt: [ClockReading]
     /// The list's time, which puts voter lists in order. Any vote after this time belongs to a newer list. All times are clock readings.
     ///
     /// A reporter sends the latest of three times:
@@ -23,17 +23,17 @@ package struct VoterList: Hashable, Sendable {
     /// - when the last vote under an older placement was cast, as far as it knows
     ///
     /// The receiver keeps the latest time that any reporter has sent. The value is zero if some reporter sent no time.
-    package var since: UInt64
+    package var since: ClockReading
     /// The placements that replaced this list. Under each of these placements, some peer sealed enough of `voters` and started voting. The
     /// list counts as closed when every one of these placements has had votes from enough peers.
     package var closingPlacements: [UInt64]
 
     package init(
         voters: [PeerID],
-        since: UInt64 = 0,
-        adoptedAt: UInt64 = 0,
+        since: ClockReading = .zero,
+        adoptedAt: ClockReading = .zero,
         votedPlacements: [UInt64] = [],
-        votedAt: [UInt64] = [],
+        votedAt: [ClockReading] = [],
         closingPlacements: [UInt64] = []
     ) {
         self.voters = voters.sorted()
@@ -52,10 +52,10 @@ package struct VoterList: Hashable, Sendable {
     var fingerprint: UInt64 {
         let multiplier: UInt64 = 31
         var hash = votersSum
-        hash = hash &* multiplier &+ since
-        hash = hash &* multiplier &+ adoptedAt
+        hash = hash &* multiplier &+ since.rawValue
+        hash = hash &* multiplier &+ adoptedAt.rawValue
         hash = hash &* multiplier &+ (closingPlacements.last ?? 0)
-        return hash &+ (votedAt.last ?? 0)
+        return hash &+ (votedAt.last?.rawValue ?? 0)
     }
 
     package func hash(into hasher: inout Hasher) {
@@ -63,21 +63,21 @@ package struct VoterList: Hashable, Sendable {
     }
 
     /// Whether the list is known to be older than this clock reading.
-    func precedes(_ clock: UInt64) -> Bool {
-        since != 0 && since < clock
+    func precedes(_ clock: ClockReading) -> Bool {
+        since != .zero && since < clock
     }
 
     /// Combines another reporter's time with ``since``.
-    mutating func merge(since other: UInt64) {
-        if since == 0 || other == 0 {
-            since = 0
+    mutating func merge(since other: ClockReading) {
+        if since == .zero || other == .zero {
+            since = .zero
         } else {
             since = max(since, other)
         }
     }
 
     /// Records this peer's latest vote under a placement, and forgets the oldest placement if there are too many.
-    mutating func recordVote(under placement: UInt64, at clock: UInt64) {
+    mutating func recordVote(under placement: UInt64, at clock: ClockReading) {
         // A placement's digest can recur after departed members are purged. A duplicate would count this peer as two voters.
         if let position = votedPlacements.firstIndex(of: placement) {
             votedPlacements.remove(at: position)

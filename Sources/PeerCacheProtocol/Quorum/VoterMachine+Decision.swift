@@ -21,7 +21,7 @@ extension VoterMachine {
     /// A vote whose time is known.
     private struct TimedVote {
         let peer: PeerID
-        let clock: UInt64
+        let clock: ClockReading
         /// Whether this is the last placement under which the peer voted in the list.
         let isMostRecent: Bool
     }
@@ -37,7 +37,7 @@ extension VoterMachine {
     private struct QuorumVotes {
         var placements: [UInt64] = []
         /// The latest clock reading such that Q peers of one placement all voted at or after it, or zero if no times are known.
-        var latestClock: UInt64 = 0
+        var latestClock = ClockReading.zero
         /// The Q peers that voted at or after `latestClock`.
         var witnesses: [PeerID] = []
 
@@ -70,7 +70,7 @@ extension VoterMachine {
                 }
                 voted[position].voters.append(peer)
 
-                guard isTimed, reported.votedAt[index] > 0 else { continue }
+                guard isTimed, reported.votedAt[index] > .zero else { continue }
                 let isMostRecent = index == reported.votedPlacements.count - 1
                 voted[position].timedVotes.append(TimedVote(peer: peer, clock: reported.votedAt[index], isMostRecent: isMostRecent))
             }
@@ -87,7 +87,7 @@ extension VoterMachine {
         var summary = ListSummary()
         for peer in list.voters {
             let reported: VoterList?
-            let discardedAt: UInt64
+            let discardedAt: ClockReading
             if peer == me {
                 reported = list
                 discardedAt = self.discardedAt[slot.index]
@@ -97,11 +97,11 @@ extension VoterMachine {
                 discardedAt = peerState.discardedAt(slot)
             }
 
-            let joinedAt = reported?.adoptedAt ?? 0
+            let joinedAt = reported?.adoptedAt ?? .zero
             if discardedAt > joinedAt {
                 // The peer's discard time is later than the time at which it joined this list. A real discard also drops the list. So if
                 // the peer still reports the list, ``SlotsSince`` has only rounded the discard time up, and the peer is not counted.
-                if joinedAt == 0 {
+                if joinedAt == .zero {
                     summary.discardedCount += 1
                 }
                 continue
@@ -211,14 +211,14 @@ extension VoterMachine {
     /// peers then failed, a future voter could mistake the current list for an older one and skip it.
     mutating func propagateVoteTimes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { latest, list in
-            max(latest, list.votedAt.max() ?? 0)
+            max(latest, list.votedAt.max() ?? .zero)
         }
         since = max(since, latest)
         // Return early if possible, because this runs for each slot of each response.
         guard minSince < latest else { return }
         for peer in present {
             guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
-            guard peerState.since > 0, peerState.since < latest else { continue }
+            guard peerState.since > .zero, peerState.since < latest else { continue }
             responses.change(peer) { $0.sealed.remove(slot) }
             pendingSeals.insert(slot, for: peer)
         }
@@ -226,7 +226,7 @@ extension VoterMachine {
 
     /// Returns `false` if there are clearly too few responses to decide. It runs for each slot of each response, so it must be cheap.
     func mayHaveQuorum(_ slot: Slot) -> Bool {
-        let latest = lists[slot.index].lists.reduce(0) { latest, list in max(latest, list.since) }
+        let latest = lists[slot.index].lists.reduce(.zero) { latest, list in max(latest, list.since) }
         return lists[slot.index].lists.allSatisfy { list in
             let mayBeSkipped = !list.closingPlacements.isEmpty || list.precedes(latest)
             if mayBeSkipped {

@@ -80,7 +80,7 @@ extension VoterMachine {
         previouslyVotedSlots.insert(slot)
         guard storedSlots.contains(slot) else { return }
         storedSlots.remove(slot)
-        discardedAt[slot.index] = now.hlc
+        discardedAt[slot.index] = now.reading
         effects.append(.discard(slot))
     }
 }

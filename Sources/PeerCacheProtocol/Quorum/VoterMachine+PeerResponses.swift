@@ -22,16 +22,16 @@ extension VoterMachine {
         var bootstrappedSlots = SlotSet()
         var empty = SlotSet()
         /// The highest ``SealResponse/since`` that the peer has sent.
-        var since: UInt64 = 0
+        var since = ClockReading.zero
         /// The times at which the peer discarded slots. Each slot's time comes from the peer's latest response about that slot.
         private var discardReports: [DiscardReport] = []
         /// The voter lists that the peer has belonged to. There may be hundreds, so they are looked up by ``VoterList/votersSum``. The
         /// dictionary is never iterated.
         private var reportedLists: [UInt64: [ReportedList]] = [:]
 
-        func discardedAt(_ slot: Slot) -> UInt64 {
+        func discardedAt(_ slot: Slot) -> ClockReading {
             let report = discardReports.first { $0.slots.contains(slot) }
-            return report?.times[slot] ?? 0
+            return report?.times[slot] ?? .zero
         }
 
         mutating func record(_ discardTimes: [SlotsSince], of slots: SlotSet) {

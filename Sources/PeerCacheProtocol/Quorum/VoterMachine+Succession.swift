@@ -139,7 +139,7 @@ extension VoterMachine {
         peerState.empty.formUnion(response.empty.intersection(slots))
         peerState.record(response.discardTimes, of: slots)
 
-        for open in response.lists where open.list.adoptedAt > 0 {
+        for open in response.lists where open.list.adoptedAt > .zero {
             peerState.record(open)
             guard let latest = open.list.votedAt.max() else { continue }
             for slot in open.slots where slots.contains(slot) {
@@ -148,7 +148,7 @@ extension VoterMachine {
         }
         responses[peer] = peerState
 
-        let knownTimes = responses.values.lazy.map(\.since).filter { $0 > 0 }
+        let knownTimes = responses.values.lazy.map(\.since).filter { $0 > .zero }
         minSince = knownTimes.min() ?? .max
     }
 
@@ -251,7 +251,7 @@ extension VoterMachine {
 
     mutating func vote(_ slot: Slot) {
         voting.insert(slot)
-        votedAt = now.hlc
+        votedAt = now.reading
         if pendingFullMerges.contains(slot) {
             fullyMergedSlots.insert(slot)
         }

@@ -13,12 +13,12 @@ package struct VoterMachine: Sendable {
 
     package internal(set) var placement = Placement.empty
     /// The clock reading at which this peer switched to the current placement.
-    var adoptedAt: UInt64 = 0
+    var adoptedAt = ClockReading.zero
     /// The clock reading that this peer reports for the current placement. Future voters use it to put the placements in order. It starts
     /// at `adoptedAt`, and rises if this peer sees a higher reading in a seal or in a vote under an old placement.
-    var since: UInt64 = 0
+    var since = ClockReading.zero
     /// The clock reading at which this peer most recently started voting on a slot under the current placement.
-    var votedAt: UInt64 = 0
+    var votedAt = ClockReading.zero
     var placementChangedAt = Instant.zero
     var present: [PeerID] = []
     /// The slots for which the placement lists this peer as a voter.
@@ -36,7 +36,7 @@ package struct VoterMachine: Sendable {
     var handedOffSlots = SlotSet()
     package internal(set) var storedSlots = SlotSet()
     /// For each slot, the clock reading at which this peer last discarded it, or zero.
-    var discardedAt: [UInt64]
+    var discardedAt: [ClockReading]
     /// The slots on which some peer is known to have voted under an earlier placement.
     var previouslyVotedSlots = SlotSet()
     /// The slots that this peer started empty, because no peer had ever voted on them.
@@ -45,9 +45,9 @@ package struct VoterMachine: Sendable {
     // Responses under the current placement.
     var responses = SortedMap<PeerID, PeerResponses>()
     /// For each slot, the clock reading of the latest vote in any response.
-    var latestVotes: [UInt64]
+    var latestVotes: [ClockReading]
     /// The lowest ``PeerResponses/since`` of all peers.
-    var minSince = UInt64.max
+    var minSince = ClockReading.max
     var pendingSeals = SortedMap<PeerID, SlotSet>()
     var retryAt = SortedMap<PeerID, Instant>()
     var resealAt: Instant?
@@ -85,9 +85,9 @@ package struct VoterMachine: Sendable {
         self.quorumSizes = quorumSizes
         self.me = me
         lists = Array(repeating: OpenLists(), count: configuration.slotRange.upperBound)
-        discardedAt = Array(repeating: 0, count: configuration.slotRange.upperBound)
+        discardedAt = Array(repeating: .zero, count: configuration.slotRange.upperBound)
         sourcesLeft = Array(repeating: 0, count: configuration.slotRange.upperBound)
-        latestVotes = Array(repeating: 0, count: configuration.slotRange.upperBound)
+        latestVotes = Array(repeating: .zero, count: configuration.slotRange.upperBound)
     }
 
     /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
@@ -199,10 +199,10 @@ package struct VoterMachine: Sendable {
     /// Switches to a placement, and resets all state that is valid only under one placement.
     private mutating func begin(_ next: Placement) {
         placement = next
-        adoptedAt = now.hlc
+        adoptedAt = now.reading
         placementChangedAt = now
         since = adoptedAt
-        votedAt = 0
+        votedAt = .zero
         resealAt = now + configuration.sealInterval
         hasStoppedWaiting = configuration.voterWaitTime <= .zero
 
@@ -213,7 +213,7 @@ package struct VoterMachine: Sendable {
         sealedByOthers = SlotSet()
 
         responses = SortedMap()
-        latestVotes = [UInt64](repeating: 0, count: configuration.slotRange.upperBound)
+        latestVotes = [ClockReading](repeating: .zero, count: configuration.slotRange.upperBound)
         minSince = .max
         retryAt = SortedMap()
         pendingSeals = SortedMap()

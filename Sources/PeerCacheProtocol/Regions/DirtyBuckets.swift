@@ -1,15 +1,14 @@
 package import PeerCacheCore
 
 /// Tracks the buckets that another region must invalidate completely, because this peer does not know which of their keys were written.
-/// Each bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database. All
-/// times are milliseconds.
+/// Each bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database.
 package struct DirtyBuckets: Sendable {
     /// The buckets in a request that the region has not acknowledged yet.
     private struct Request {
         /// The buckets that are being invalidated for the first time.
         let first: BucketSet
         /// The time at which the oldest bucket in `first` became dirty.
-        let dirtySince: Int64
+        let dirtySince: WallTime
         /// The buckets that are being invalidated for the second time.
         let repeated: BucketSet
     }
@@ -17,16 +16,16 @@ package struct DirtyBuckets: Sendable {
     /// Buckets that wait for their second invalidation.
     private struct Repeat {
         var buckets = BucketSet()
-        var dueAt = Int64.max
+        var dueAt = WallTime.distantFuture
     }
 
     /// A bucket's second invalidation waits longer if its first invalidation was late. This is the limit on that wait.
-    package static let maxRepeatDelay: Int64 = 600_000
+    package static let maxRepeatDelay = TimeSpan.seconds(600)
 
     /// The buckets that wait for their first invalidation.
     private var pending = BucketSet()
     /// The time at which the first bucket was added to ``pending``.
-    private var pendingSince: Int64 = 0
+    private var pendingSince = WallTime.distantPast
     private var nextRepeat = Repeat()
     private var laterRepeat = Repeat()
     private var inFlight: Request?
@@ -34,7 +33,7 @@ package struct DirtyBuckets: Sendable {
     package init() {}
 
     /// The time at which the oldest dirty bucket was added, or `nil` if no bucket is dirty (see ``isDirty(_:)``).
-    package var oldest: Int64? {
+    package var oldest: WallTime? {
         if let inFlight, !inFlight.first.isEmpty {
             return inFlight.dirtySince
         }
@@ -58,7 +57,7 @@ package struct DirtyBuckets: Sendable {
         pending.contains(bucket) || inFlight?.first.contains(bucket) == true
     }
 
-    package mutating func markDirty(_ buckets: BucketSet, at now: Int64) {
+    package mutating func markDirty(_ buckets: BucketSet, at now: WallTime) {
         if buckets.isEmpty {
             return
         }
@@ -70,7 +69,7 @@ package struct DirtyBuckets: Sendable {
 
     /// Returns the buckets to send now, or `nil` if none are due or a request is in flight. After sending them, the caller must call
     /// ``acknowledge(at:lag:)`` or ``requeue(at:)``.
-    package mutating func take(at now: Int64) -> BucketSet? {
+    package mutating func take(at now: WallTime) -> BucketSet? {
         guard inFlight == nil else { return nil }
         let isRepeatDue = now >= nextRepeat.dueAt
         guard isRepeatDue || !pending.isEmpty else { return nil }
@@ -90,7 +89,7 @@ package struct DirtyBuckets: Sendable {
 
     /// Records that the region has acknowledged the buckets in flight.
     /// - Parameter lag: How far the other region's databases may lag behind.
-    package mutating func acknowledge(at now: Int64, lag: Int64) {
+    package mutating func acknowledge(at now: WallTime, lag: TimeSpan) {
         guard let sent = inFlight else { return }
         inFlight = nil
         scheduleRepeat(sent.first, delay: now - sent.dirtySince, lag: lag, at: now)
@@ -100,7 +99,7 @@ package struct DirtyBuckets: Sendable {
     /// - Parameters:
     ///   - delay: How long the first invalidation was delayed.
     ///   - lag: The same as in ``acknowledge(at:lag:)``.
-    package mutating func scheduleRepeat(_ buckets: BucketSet, delay: Int64, lag: Int64, at now: Int64) {
+    package mutating func scheduleRepeat(_ buckets: BucketSet, delay: TimeSpan, lag: TimeSpan, at now: WallTime) {
         if buckets.isEmpty {
             return
         }
@@ -116,7 +115,7 @@ package struct DirtyBuckets: Sendable {
     }
 
     /// Requeues the buckets in flight, because the region may not have received them.
-    package mutating func requeue(at now: Int64) {
+    package mutating func requeue(at now: WallTime) {
         guard let lost = inFlight else { return }
         inFlight = nil
         markDirty(lost.first, at: now)

@@ -1,10 +1,10 @@
 package import PeerCacheCore
 
 /// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. An owner may
-/// die before it has sent its invalidations to other regions. Its replicas then invalidate these buckets there. All times are milliseconds.
+/// die before it has sent its invalidations to other regions. Its replicas then invalidate these buckets there.
 package struct RecentReplicatedWrites: Sendable {
     /// How often a new generation of records begins. This is longer than it takes to declare an unresponsive peer dead.
-    package static let keepFor: Int64 = 15_000
+    package static let keepFor = TimeSpan.seconds(15)
 
     private struct Generation {
         var buckets = BucketSet()
@@ -18,7 +18,7 @@ package struct RecentReplicatedWrites: Sendable {
 
     private var latest = Generation()
     private var previous = Generation()
-    private var rotatedAt: Int64 = 0
+    private var rotatedAt = WallTime.distantPast
 
     package init() {}
 
@@ -57,7 +57,7 @@ package struct RecentReplicatedWrites: Sendable {
     /// Drops the older generation when it has expired.
     /// - Parameter keepsRecords: Whether to keep all records. Pass `true` while a region is unreachable, because it may lack older writes
     ///   too.
-    package mutating func tick(at now: Int64, keepsRecords: Bool) {
+    package mutating func tick(at now: WallTime, keepsRecords: Bool) {
         if keepsRecords {
             rotatedAt = now
         }

@@ -4,7 +4,7 @@ package import PeerCacheStore
 /// Builds transfer batches, and merges them by keeping the newer entry for each key. Voters and anti-entropy apply batches in this way.
 extension ByteStore {
     /// Entries with a longer time to live are discarded, because computing their expiry could overflow.
-    private static let ttlMillisecondsLimit: UInt64 = 1 << 62
+    private static let ttlLimit = TimeToLive(milliseconds: 1 << 62)
 
     /// The point at which a batch ends. See ``TransferBatchResult/slots`` and ``TransferBatchResult/next``.
     private struct BatchEnd {
@@ -24,7 +24,7 @@ extension ByteStore {
         _ request: PullRequest,
         now: Tick,
         withExpired: Bool = false,
-        since: UInt64 = 0,
+        since: ClockReading = .zero,
         name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
         var batch = BatchBuilder()
@@ -46,7 +46,7 @@ extension ByteStore {
         _ request: PullRequest,
         now: Tick,
         withExpired: Bool,
-        since: UInt64,
+        since: ClockReading,
         name: (CacheIndex) -> [UInt8]
     ) -> BatchEnd? {
         var bucket = request.bucket
@@ -77,7 +77,7 @@ extension ByteStore {
         to batch: inout BatchBuilder,
         now: Tick,
         withExpired: Bool,
-        since: UInt64,
+        since: ClockReading,
         name: (CacheIndex) -> [UInt8]
     ) -> Bool {
         var cacheWatermarks: [(CacheIndex, Stamp)] = []
@@ -101,18 +101,18 @@ extension ByteStore {
 
     /// Stores another peer's entry with its original stamp, unless it is older than the local entry or the watermark.
     package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
-        let ttlMilliseconds = entry.ttlMilliseconds ?? 0
-        guard ttlMilliseconds < Self.ttlMillisecondsLimit else { return .discarded }
+        let ttl = entry.ttl ?? .zero
+        guard ttl < Self.ttlLimit else { return .discarded }
         switch entry.kind {
         case .tombstone where WireAbsence.isAbsence(by: entry.value):
-            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(ttlMilliseconds)), now: now)
+            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: ttl.duration, now: now)
         case .tombstone:
             return applyTombstone(
                 id,
                 entry.key.bytes,
                 version: SourceVersion.read(entry.value),
                 stamp: entry.stamp,
-                keepUntil: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds),
+                keepUntil: Tick(at: entry.stamp.time + ttl),
                 now: now
             )
         case .value:
@@ -123,7 +123,7 @@ extension ByteStore {
                     value: entry.value.bytes,
                     tags: tags,
                     stamp: entry.stamp,
-                    ttl: entry.ttlMilliseconds.map { .milliseconds(Int64(clamping: $0)) },
+                    ttl: entry.ttl?.duration,
                     kind: .explicit,
                     now: now
                 )
@@ -216,7 +216,7 @@ extension ByteStore {
                     key: received.ownedKey,
                     stamp: entry.stamp,
                     version: version,
-                    ttlMilliseconds: entry.ttlMilliseconds
+                    ttl: entry.ttl
                 )
             )
         } else if entryInfo(id, entry.key.bytes) == nil {

@@ -5,7 +5,7 @@ package import PeerCacheStore
 /// *established* side, and the other group is the *diverged* side.
 extension ByteStore {
     /// How long a tombstone is kept. By then, any replica that missed the removal has been repaired.
-    package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
+    package static let tombstoneLifetime = TimeSpan.seconds(10 * 60)
 
     /// One bucket of a batch, translated to this peer's caches.
     private struct ReceivedBucket {
@@ -162,8 +162,7 @@ extension ByteStore {
 
     /// Removes a key that both sides of a partition wrote. This is for reloadable caches. Versioned caches compare source versions instead.
     private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
-        let tombstoneTicks = UInt32(Self.tombstoneMilliseconds / Tick.milliseconds)
-        let keepUntil = context.now.later(by: tombstoneTicks)
+        let keepUntil = context.now.later(by: TickSpan(roundingDown: Self.tombstoneLifetime))
         _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keepUntil, now: context.now)
     }
 

@@ -11,7 +11,7 @@ package import PeerCacheMembership
 /// connections. Such an owner can be replaced while its lease is still valid, and any write that it accepted after that point could be
 /// lost. Writes therefore need a more recent renewal than reads do.
 ///
-/// This is a pure state machine. All times are monotonic nanoseconds.
+/// This is a pure state machine.
 package struct OwnershipLease: Sendable {
     package enum Status: Hashable, Sendable {
         case lapsed
@@ -28,39 +28,36 @@ package struct OwnershipLease: Sendable {
 
     private struct Voter: Sendable {
         /// The time at which this peer sent the latest renewal that the voter has acknowledged.
-        var renewedAt: Int64
+        var renewedAt: MonotonicTime
         /// The time at which this peer learned of the voter's death. It is set only if the voter was declared dead for not responding.
-        var lostAt: Int64?
+        var lostAt: MonotonicTime?
     }
 
     /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
     package static let maxVoters = 15
-    /// Times in the distant past and future. They leave enough room to add or subtract a duration without overflow.
-    private static let never = Int64.min / 2
-    private static let forever = Int64.max / 2
-    /// Longer durations are clamped, so that the arithmetic on times cannot overflow.
-    private static let durationMax = Int64.max / 4
-    private static let suspensionMax = Int64.max / 8
+    /// Longer durations and suspensions are clamped, so that a time in the distant past or future stays far from the present.
+    private static let durationMax = TimeSpan.max / 4
+    private static let suspensionMax = TimeSpan.max / 8
 
     private let me: PeerID
-    private let duration: Int64
-    private let writeDuration: Int64
-    private let isolationTimeout: Int64
+    private let duration: TimeSpan
+    private let writeDuration: TimeSpan
+    private let isolationTimeout: TimeSpan
     /// The members that count toward the majority. An unresponsive member is removed only while this peer holds the lease. Otherwise each
     /// side of a partition would keep removing the other side's members until it had a majority of its own.
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
     private var isIsolated = false
-    private var tickedAt = never
+    private var tickedAt = MonotonicTime.distantPast
     /// The time of the first tick after the last pause or suspension.
-    private var awakeSince = never
+    private var awakeSince = MonotonicTime.distantPast
     private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
     /// A counter that increases with every change of ``status``, and after a long pause.
     package private(set) var generation: UInt64 = 0
     /// The time at which the lease lapses unless it is renewed.
-    private var expiry = never
+    private var expiry = MonotonicTime.distantPast
     private var handledGeneration: UInt64 = 0
     /// The value of ``generation`` just after this peer last resumed from a long pause.
     private var resumedGeneration: UInt64 = 0
@@ -72,10 +69,10 @@ package struct OwnershipLease: Sendable {
     ///     declared dead.
     package init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
         self.me = me
-        self.duration = min(duration.nanosecondsSaturating, Self.durationMax)
-        self.writeDuration = min(writeDuration.nanosecondsSaturating, self.duration)
-        self.isolationTimeout = min(isolationTimeout.nanosecondsSaturating, Self.durationMax)
-        members[me] = Voter(renewedAt: Self.forever)
+        self.duration = min(TimeSpan(duration), Self.durationMax)
+        self.writeDuration = min(TimeSpan(writeDuration), self.duration)
+        self.isolationTimeout = min(TimeSpan(isolationTimeout), Self.durationMax)
+        members[me] = Voter(renewedAt: .distantFuture)
     }
 
     /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
@@ -85,14 +82,14 @@ package struct OwnershipLease: Sendable {
 
     /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
     /// ``ReplicaMachine`` must first handle the lapse and mark the slots as unavailable.
-    package var validUntil: Int64 {
-        guard status != .lapsed, generation == handledGeneration else { return Self.never }
+    package var validUntil: MonotonicTime {
+        guard status != .lapsed, generation == handledGeneration else { return .distantPast }
         return expiry
     }
 
     /// The time until which this peer may accept writes. In a cluster of two, this equals ``validUntil``. Stopping writes sooner would not
     /// help there, because either peer can declare the other dead without a majority and continue alone.
-    package var writableUntil: Int64 {
+    package var writableUntil: MonotonicTime {
         guard members.count > 2 else { return validUntil }
         return validUntil - (duration - writeDuration)
     }
@@ -116,25 +113,25 @@ package struct OwnershipLease: Sendable {
 
     /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. The duration counts only the time since this
     /// peer's last pause.
-    package func lostPartner(now: Int64) -> (id: PeerID, unresponsiveFor: Int64)? {
+    package func lostPartner(now: MonotonicTime) -> (id: PeerID, unresponsiveFor: TimeSpan)? {
         guard hasJoined, status == .lapsed, members.count == 2 else { return nil }
         guard let id = voters.first, let voter = members[id] else { return nil }
 
         let wasJustPaused = now - tickedAt > duration
         if wasJustPaused {
-            return (id, unresponsiveFor: 0)
+            return (id, unresponsiveFor: .zero)
         }
         return (id, unresponsiveFor: now - max(voter.renewedAt, awakeSince))
     }
 
     /// Call this when the peer has finished searching for its cluster.
-    package mutating func join(now: Int64) {
+    package mutating func join(now: MonotonicTime) {
         hasJoined = true
         followView(now: now)
         tick(now: now)
     }
 
-    package mutating func update(_ view: MembershipView, now: Int64) {
+    package mutating func update(_ view: MembershipView, now: MonotonicTime) {
         tick(now: now)
         self.view = view
         followView(now: now)
@@ -142,7 +139,7 @@ package struct OwnershipLease: Sendable {
     }
 
     /// Records that a voter has acknowledged the renewal that was sent at `sentAt`.
-    package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
+    package mutating func renew(by voter: PeerID, sentAt: MonotonicTime, now: MonotonicTime) {
         // Update the status first, so that a lapse is recorded even if this renewal restores the lease.
         tick(now: now)
         // Ignore a voter that this peer still believes to be dead, because this peer's placement omits that voter. If the renewal counted,
@@ -156,20 +153,20 @@ package struct OwnershipLease: Sendable {
     }
 
     /// Call this after the host was suspended. The monotonic clock stopped during the suspension, so earlier renewals may have expired.
-    package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
-        let suspension = min(max(0, suspension), Self.suspensionMax)
+    package mutating func discardRenewals(suspendedFor suspension: TimeSpan = .zero, now: MonotonicTime) {
+        let suspension = min(max(.zero, suspension), Self.suspensionMax)
         awakeSince = now
         members.updateAll { peer, voter in
             if peer == me {
-                voter.renewedAt = max(Self.never, voter.renewedAt - suspension)
+                voter.renewedAt = voter.renewedAt - suspension
             } else {
-                voter.renewedAt = Self.never
+                voter.renewedAt = .distantPast
             }
         }
         tick(now: now)
     }
 
-    package mutating func tick(now: Int64) {
+    package mutating func tick(now: MonotonicTime) {
         guard hasJoined else { return }
         if now - tickedAt > duration {
             awakeSince = now
@@ -189,7 +186,7 @@ package struct OwnershipLease: Sendable {
     }
 
     /// Stops counting the unresponsive members, if `isolationTimeout` has passed since the last of them was declared dead.
-    private mutating func isolateIfTimedOut(now: Int64) {
+    private mutating func isolateIfTimedOut(now: MonotonicTime) {
         guard let lastLoss = members.values.compactMap(\.lostAt).max(), now - lastLoss >= isolationTimeout else { return }
         members.removeAll { _, voter in voter.lostAt != nil }
         isIsolated = true
@@ -197,7 +194,7 @@ package struct OwnershipLease: Sendable {
     }
 
     /// Starts a new generation if the lease has just lapsed, or has just been regained.
-    private mutating func updateStatus(now: Int64) {
+    private mutating func updateStatus(now: MonotonicTime) {
         let wasHeld = status != .lapsed
         let isHeld = now < expiry
         guard isHeld != wasHeld else { return }
@@ -216,7 +213,7 @@ package struct OwnershipLease: Sendable {
     /// Renews this peer's vote for its own lease. That vote normally never expires. The exception is the peer with the lower ID in a
     /// cluster of two, which holds the lease with its own vote alone. That vote must expire during a long pause, because the other peer
     /// continues alone after `isolationTimeout`.
-    private mutating func renewOwnVote(now: Int64) {
+    private mutating func renewOwnVote(now: MonotonicTime) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
             resumedGeneration = generation
@@ -227,11 +224,11 @@ package struct OwnershipLease: Sendable {
         }
 
         let holdsLeaseAlone = members.count == 2 && members.keys.first == me
-        members[me] = Voter(renewedAt: holdsLeaseAlone ? now + isolationTimeout : Self.forever)
+        members[me] = Voter(renewedAt: holdsLeaseAlone ? now + isolationTimeout : .distantFuture)
     }
 
     /// Adds and removes members according to the latest membership view.
-    private mutating func followView(now: Int64) {
+    private mutating func followView(now: MonotonicTime) {
         guard let view else { return }
         let hasLease = status != .lapsed
         // A new voter has had no time to respond, so assume that it acknowledged the same renewal as the majority. If this peer is just
@@ -262,7 +259,7 @@ package struct OwnershipLease: Sendable {
     }
 
     /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
-    private var majorityRenewedAt: Int64 {
+    private var majorityRenewedAt: MonotonicTime {
         // Each vote has a weight of two. The voter with the lowest ID has one more, which breaks a tie.
         let votes = members.values.prefix(Self.maxVoters).enumerated().map { position, voter in
             (time: voter.renewedAt, weight: position == 0 ? 3 : 2)
@@ -276,6 +273,6 @@ package struct OwnershipLease: Sendable {
                 return vote.time
             }
         }
-        return Self.never
+        return .distantPast
     }
 }

@@ -29,7 +29,7 @@ extension ReplicaMachine {
         /// Notifies a replica that it missed writes to these slots. It acknowledges with a report.
         case missed(SlotSet, placement: UInt64)
         /// Fetches a transfer batch, which may omit entries older than `since`. ``ReplicaMachine/batchModes(of:)`` says how to apply it.
-        case pull(PullRequest, since: UInt64, placement: UInt64)
+        case pull(PullRequest, since: ClockReading, placement: UInt64)
         /// Asks which of these buckets differ.
         case compare([BucketIndex])
         /// Repairs a bucket, so that both peers have the newer version of each entry.

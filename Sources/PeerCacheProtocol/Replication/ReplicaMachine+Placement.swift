@@ -140,6 +140,6 @@ extension ReplicaMachine {
     private func startedBeforeOrigin(_ peer: PeerID) -> Bool {
         guard let index = placement.index(of: peer) else { return false }
         let started = placement.members[index].started
-        return started > 0 && started < origin
+        return started > .zero && started < origin
     }
 }

@@ -93,9 +93,8 @@ extension ReplicaMachine {
 
     /// Returns the slots for this round of the periodic comparison, which covers every slot once per cycle.
     private mutating func nextSlots() -> [Slot] {
-        let cycleNanoseconds = configuration.repairCycle.nanosecondsSaturating
-        let roundNanoseconds = max(1, configuration.repairEvery.nanosecondsSaturating)
-        let roundsPerCycle = Int(clamping: max(1, cycleNanoseconds / roundNanoseconds))
+        let round = max(.nanoseconds(1), TimeSpan(configuration.repairEvery))
+        let roundsPerCycle = max(1, TimeSpan(configuration.repairCycle) / round)
         let slotsPerRound = min(Slot.count, (Slot.count + roundsPerCycle - 1) / roundsPerCycle)
 
         let start = repairCursor

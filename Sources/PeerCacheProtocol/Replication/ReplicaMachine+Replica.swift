@@ -138,13 +138,13 @@ extension ReplicaMachine {
 
         var plan = TransferPlan(result: SlotCopy(origin: remote.origin, term: remote.term, rank: rank, isComplete: true))
         plan.result.previousTerm = remote.previousTerm
-        let hasCurrentTerm = own.term != 0 && (own.term == remote.term || own.term == remote.previousTerm)
+        let hasCurrentTerm = own.term != .zero && (own.term == remote.term || own.term == remote.previousTerm)
         let isInSync = hasCurrentTerm && !states[slot].needsTransfer
         let hasNothingToCopy = isInSync || (remote.isEmpty && isEmpty(slot))
         if !hasNothingToCopy {
             states[slot].needsTransfer = true
             enter(.copying, slot, &effects)
-            plan.steps = [TransferPlan.Step(owner, .replace(keepingSince: now.hlc))]
+            plan.steps = [TransferPlan.Step(owner, .replace(keepingSince: now.reading))]
         }
         start(plan, for: slot, &effects)
     }

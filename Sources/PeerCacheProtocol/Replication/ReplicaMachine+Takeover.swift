@@ -26,7 +26,7 @@ extension ReplicaMachine {
         // The unreachable peers may still be running, and their values should win a later merge. The older group wins a merge, so treat
         // this peer's group as newly founded.
         if status == .heldInIsolation {
-            origin = now.hlc
+            origin = now.reading
         }
         // Other members may have taken over this peer's slots while it did not hold the lease.
         retakeOwnedSlots(&effects)
@@ -104,9 +104,9 @@ extension ReplicaMachine {
         takeover?.pending[peer] = nil
         takeover?.reports[peer] = report
 
-        if origin == 0 {
+        if origin == .zero {
             origin = report.origin
-        } else if report.origin != 0, report.origin < origin {
+        } else if report.origin != .zero, report.origin < origin {
             // The member belongs to an older group, which this peer now joins.
             origin = report.origin
             retakeOwnedSlots(&effects)
@@ -129,7 +129,7 @@ extension ReplicaMachine {
         if other.isStale {
             return other.origin > own.origin && !other.isEmpty
         }
-        if other.origin != 0, other.origin != own.origin {
+        if other.origin != .zero, other.origin != own.origin {
             return !other.isEmpty
         }
         return other.term > own.term || (other.isLastOwner && !other.isEmpty)
@@ -152,9 +152,9 @@ extension ReplicaMachine {
     private mutating func finish(_ round: Takeover, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         takeover = nil
         // Peers that start a cluster together have the same placement, so they all choose the same origin.
-        if origin == 0 {
-            let knownStartTimes = placement.members.lazy.map(\.started).filter { $0 > 0 }
-            origin = knownStartTimes.min() ?? now.hlc
+        if origin == .zero {
+            let knownStartTimes = placement.members.lazy.map(\.started).filter { $0 > .zero }
+            origin = knownStartTimes.min() ?? now.reading
         }
 
         // For most slots, the members report the same copies. Such slots share a plan, which is computed only once.
@@ -179,7 +179,7 @@ extension ReplicaMachine {
             }
         }
         let startTimes = placement.members.map(\.started)
-        return TransferPlan(takingOver: own, as: me, others: others, origin: origin, clock: now.hlc, startTimes: startTimes)
+        return TransferPlan(takingOver: own, as: me, others: others, origin: origin, clock: now.reading, startTimes: startTimes)
     }
 
     /// Discards what a stale copy may not contribute. The plan can be interrupted, so this also describes the copy for the next plan.

@@ -129,7 +129,7 @@ extension ReplicaMachine {
     private mutating func pull(_ slots: [Slot], from peer: PeerID, priority: PullPriority, _ effects: inout [Effect]) {
         guard let first = slots.first else { return }
         let request = PullRequest(slots: slots, bucket: states[first].nextBucket)
-        var since = UInt64.max
+        var since = ClockReading.max
         for slot in slots {
             guard let mode = states[slot].plan?.steps.first?.mode else { continue }
             since = min(since, mode.oldestNeeded)
@@ -219,8 +219,8 @@ extension ReplicaMachine {
         budgetRefilledAt = now
         guard let lastRefill else { return }
 
-        let elapsedNanoseconds = Double((now - lastRefill).nanosecondsSaturating)
-        let gained = Double(configuration.transferBytesPerSecond) * elapsedNanoseconds / Self.nanosecondsPerSecond
+        let elapsed = now.monotonic - lastRefill.monotonic
+        let gained = Double(configuration.transferBytesPerSecond) * Double(elapsed.nanoseconds) / Self.nanosecondsPerSecond
         let burstBytes = configuration.transferBytesPerSecond / Self.burstsPerSecond
         transferBudget = min(burstBytes, transferBudget + Int(min(gained, Self.refillBytesMax)))
     }

@@ -41,7 +41,7 @@ package struct ReplicaMachine: Sendable {
     // Takeover.
     var leaseStatus = OwnershipLease.Status.lapsed
     /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
-    var origin: UInt64 = 0
+    var origin = ClockReading.zero
     var takeover: Takeover?
     /// New members that have not reported their copies yet. They may have writes that were made in a separate group of peers.
     var newMembers: [PeerID] = []
@@ -137,7 +137,7 @@ package struct ReplicaMachine: Sendable {
         // Do not tell a new member that this peer is serving until the member has reported its copies. A member replaces or discards its
         // copy when it learns that the owner is serving. Any writes that only the member has would then be lost.
         let hasReported = !newMembers.contains(requester)
-        let reportedOrigin = leaseStatus == .lapsed ? 0 : origin
+        let reportedOrigin = leaseStatus == .lapsed ? .zero : origin
         let report = SlotReport(origin: reportedOrigin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
             // Skip the store lookup during a takeover, because polling replicas ignore this copy until the slot is served.

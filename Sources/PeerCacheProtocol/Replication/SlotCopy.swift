@@ -1,15 +1,17 @@
+package import PeerCacheCore
+
 /// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
     /// The time at which this copy's group was founded, as a clock reading. A group is a set of peers that operate as one cluster, such as
     /// one side of a long partition. When two groups merge, the older group's copies take precedence.
     ///
     /// Zero means that the time is unknown. A new owner then assumes that the copy belongs to its own group.
-    package var origin: UInt64 = 0
+    package var origin = ClockReading.zero
     /// The clock reading at which the owner that wrote this copy took the slot over. The term separates the writes of successive owners:
     /// that owner's stamps are at or above the term, and the stamps of earlier owners are below it.
-    package var term: UInt64 = 0
+    package var term = ClockReading.zero
     /// The previous owner's term if the handoff was clean, or zero. After a clean handoff, replicas from that term are still in sync.
-    package var previousTerm: UInt64 = 0
+    package var previousTerm = ClockReading.zero
     /// This peer's position in the slot's preference list when it received the copy. The copy includes only caches with `copies > rank`.
     package var rank: UInt8 = 0
     /// The copy has the slot's full contents from the start of ``term``, and has been receiving replicated writes ever since.
@@ -34,7 +36,13 @@ package struct SlotCopy: Hashable, Sendable {
     /// This peer is a replica of the slot, and still has to copy it from the owner.
     package var isCatchingUp = false
 
-    package init(origin: UInt64 = 0, term: UInt64 = 0, rank: UInt8 = 0, isComplete: Bool = false, isLastOwner: Bool = false) {
+    package init(
+        origin: ClockReading = .zero,
+        term: ClockReading = .zero,
+        rank: UInt8 = 0,
+        isComplete: Bool = false,
+        isLastOwner: Bool = false
+    ) {
         self.origin = origin
         self.term = term
         self.rank = rank

@@ -84,7 +84,7 @@ package struct SlotExchange {
     // MARK: Transfer batches
 
     /// Builds a transfer batch. Returns `nil` if the store does not have the first slot.
-    package func transferBatch(_ request: PullRequest, withExpired: Bool, since: UInt64 = 0) -> [UInt8]? {
+    package func transferBatch(_ request: PullRequest, withExpired: Bool, since: ClockReading = .zero) -> [UInt8]? {
         store.transferBatch(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
     }
 

@@ -3,13 +3,13 @@ package import PeerCacheCore
 /// The response to a report request. It describes the responding peer's group, and that peer's copies of the requested slots.
 package struct SlotReport: Hashable, Sendable {
     /// The ``SlotCopy/origin`` of the peer's group, or zero if the peer is not authoritative.
-    package var origin: UInt64
+    package var origin: ClockReading
     /// The distinct `SlotCopy` values. There are only a few, because slots move in large sets.
     private var copies: [SlotCopy] = []
     /// Maps each slot to an element of `copies`, counting from 1. Zero means that there is no copy. The array is empty if `copies` is.
     private var positions: [UInt16] = []
 
-    package init(origin: UInt64, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
+    package init(origin: ClockReading, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
         self.origin = origin
         var known: [SlotCopy: UInt16] = [:]  // Used only for lookups.
         for slot in slots.slots {
@@ -34,7 +34,7 @@ package struct SlotReport: Hashable, Sendable {
     }
 
     /// The latest clock reading in the report. The driver rejects the report if this reading is too far in the future.
-    package var latestClock: UInt64 {
+    package var latestClock: ClockReading {
         copies.reduce(origin) { latest, copy in max(latest, copy.origin, copy.term) }
     }
 }
@@ -88,7 +88,7 @@ extension SlotReport {
     /// The encoded report. The format is described at `SlotReportResponse.report` in `peer.proto`.
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
-        bytes.append(littleEndian: origin)
+        bytes.append(littleEndian: origin.rawValue)
         bytes.append(littleEndian: UInt16(copies.count))
         for copy in copies {
             Self.encode(copy, into: &bytes)
@@ -118,9 +118,9 @@ extension SlotReport {
         // All eight flags are taken. A stale copy has no use for its previous term, so that field carries a ninth.
         let previousTerm = copy.wasReplicaThroughout ? copy.term : copy.previousTerm
 
-        bytes.append(littleEndian: copy.origin)
-        bytes.append(littleEndian: copy.term)
-        bytes.append(littleEndian: previousTerm)
+        bytes.append(littleEndian: copy.origin.rawValue)
+        bytes.append(littleEndian: copy.term.rawValue)
+        bytes.append(littleEndian: previousTerm.rawValue)
         bytes.append(copy.rank)
         bytes.append(flags.rawValue)
     }
@@ -128,7 +128,7 @@ extension SlotReport {
     /// Decodes the ``bytes`` of another peer's report.
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
         guard bytes.count >= HeaderLayout.size else { throw .undecodable }
-        origin = Self.read(UInt64.self, from: bytes, at: HeaderLayout.origin)
+        origin = ClockReading(rawValue: Self.read(UInt64.self, from: bytes, at: HeaderLayout.origin))
         let copyCount = Int(Self.read(UInt16.self, from: bytes, at: HeaderLayout.copyCount))
 
         let copiesEnd = HeaderLayout.size + copyCount * CopyLayout.size
@@ -151,9 +151,9 @@ extension SlotReport {
 
     private static func decodeCopy(from bytes: UnsafeRawBufferPointer, at offset: Int) -> SlotCopy {
         var copy = SlotCopy()
-        copy.origin = read(UInt64.self, from: bytes, at: offset + CopyLayout.origin)
-        copy.term = read(UInt64.self, from: bytes, at: offset + CopyLayout.term)
-        copy.previousTerm = read(UInt64.self, from: bytes, at: offset + CopyLayout.previousTerm)
+        copy.origin = ClockReading(rawValue: read(UInt64.self, from: bytes, at: offset + CopyLayout.origin))
+        copy.term = ClockReading(rawValue: read(UInt64.self, from: bytes, at: offset + CopyLayout.term))
+        copy.previousTerm = ClockReading(rawValue: read(UInt64.self, from: bytes, at: offset + CopyLayout.previousTerm))
         copy.rank = bytes[offset + CopyLayout.rank]
 
         let flags = Flags(rawValue: bytes[offset + CopyLayout.flags])

@@ -7,10 +7,10 @@ package struct SlotsSince: Hashable, Sendable {
     /// can delay voting, because a peer may seem to have discarded data that it still has.
     package static let countMax = 32
 
-    package var since: UInt64
+    package var since: ClockReading
     package var slots: SlotSet
 
-    package init(since: UInt64, slots: SlotSet) {
+    package init(since: ClockReading, slots: SlotSet) {
         self.since = since
         self.slots = slots
     }
@@ -18,8 +18,8 @@ package struct SlotsSince: Hashable, Sendable {
 
 extension [SlotsSince] {
     /// Returns the slot's latest clock reading, or zero if it has none.
-    subscript(_ slot: Slot) -> UInt64 {
-        var latest: UInt64 = 0
+    subscript(_ slot: Slot) -> ClockReading {
+        var latest = ClockReading.zero
         for group in self where group.slots.contains(slot) {
             latest = Swift.max(latest, group.since)
         }
@@ -27,8 +27,8 @@ extension [SlotsSince] {
     }
 
     /// Adds a slot that is not in the array yet, keeping the array sorted by clock reading. A reading of zero is ignored.
-    mutating func insert(_ slot: Slot, since clock: UInt64) {
-        if clock == 0 {
+    mutating func insert(_ slot: Slot, since clock: ClockReading) {
+        if clock == .zero {
             return
         }
         let position = firstIndex { $0.since >= clock } ?? endIndex

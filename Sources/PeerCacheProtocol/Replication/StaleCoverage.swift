@@ -1,3 +1,5 @@
+internal import PeerCacheCore
+
 /// Where a new owner finds the writes that a stale copy has missed (`protocol.md, "Stale replicas"`).
 ///
 /// A stale copy contributes to a cache only if another copy has those writes. Otherwise it could bring back a removed value.
@@ -11,7 +13,7 @@ package enum StaleCoverage: Hashable, Sendable {
 
     /// Finds out whether stale copies can make up for each other, in a takeover that has no better copy.
     /// - Parameter staleCopies: All stale copies of the slot.
-    init(of staleCopies: [SlotCopy], origin: UInt64, term: UInt64) {
+    init(of staleCopies: [SlotCopy], origin: ClockReading, term: ClockReading) {
         let wereReplicasThroughout = staleCopies.allSatisfy { copy in
             let isOfLastTerm = copy.origin == origin && copy.term == term
             let wasActiveReplica = copy.wasReplicaThroughout && !copy.isLastOwner && !copy.isDormant

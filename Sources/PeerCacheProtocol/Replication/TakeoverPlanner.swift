@@ -9,26 +9,26 @@ struct TakeoverPlanner {
     typealias Step = TransferPlan.Step
 
     private let me: PeerID
-    private let origin: UInt64
-    private let clock: UInt64
+    private let origin: ClockReading
+    private let clock: ClockReading
     private let own: SlotCopy
     /// The copies that are complete or have data, in ID order. This peer's copy comes last.
     private let copies: [PeerCopy]
     /// The origin of the oldest group that has a copy that is not stale.
-    private let establishedOrigin: UInt64
+    private let establishedOrigin: ClockReading
     /// The latest term of any copy in the established group.
-    private let latestTerm: UInt64
+    private let latestTerm: ClockReading
     private let base: PeerCopy?
 
     /// The parameters are those of ``TransferPlan/init(takingOver:as:others:origin:clock:startTimes:)``.
-    init(own: SlotCopy, me: PeerID, others: [PeerCopy], origin: UInt64, clock: UInt64, startTimes: [UInt64]) {
+    init(own: SlotCopy, me: PeerID, others: [PeerCopy], origin: ClockReading, clock: ClockReading, startTimes: [ClockReading]) {
         self.me = me
         self.origin = origin
         self.clock = clock
 
         var all = others
         all.append((me, own))
-        for index in all.indices where all[index].copy.origin == 0 {
+        for index in all.indices where all[index].copy.origin == .zero {
             all[index].copy.origin = origin
         }
         Self.markSucceededCopiesStale(&all, startTimes: startTimes)
@@ -39,7 +39,7 @@ struct TakeoverPlanner {
         let oldestOrigin = all.filter { !$0.copy.isStale }.map(\.copy.origin).min() ?? origin
         let established = all.filter { $0.copy.origin == oldestOrigin }
         establishedOrigin = oldestOrigin
-        latestTerm = established.map(\.copy.term).max() ?? 0
+        latestTerm = established.map(\.copy.term).max() ?? .zero
         base = Self.best(of: established)
     }
 
@@ -62,7 +62,7 @@ struct TakeoverPlanner {
     // MARK: Judging the copies
 
     /// A paused peer's copy is stale if other peers founded a new group during the pause. In this case the older group does not win.
-    private static func markSucceededCopiesStale(_ copies: inout [PeerCopy], startTimes: [UInt64]) {
+    private static func markSucceededCopiesStale(_ copies: inout [PeerCopy], startTimes: [ClockReading]) {
         let successors = copies.map(\.copy).filter { copy in
             let isCurrent = copy.isComplete && !copy.isDormant && !copy.isStale
             return isCurrent && !startTimes.contains(copy.origin)
@@ -83,7 +83,7 @@ struct TakeoverPlanner {
 
         let inSync = usable.filter { _, copy in
             // After a clean handoff, a replica that still reports the previous term is in sync too.
-            let isFromCleanHandoff = latest.previousTerm != 0 && copy.term == latest.previousTerm
+            let isFromCleanHandoff = latest.previousTerm != .zero && copy.term == latest.previousTerm
             return copy.term == latest.term || isFromCleanHandoff
         }
         return inSync.reversed().max { isWorse($0.copy, than: $1.copy) }
@@ -99,13 +99,13 @@ struct TakeoverPlanner {
         return !copy.isLastOwner && other.isLastOwner
     }
 
-    private var baseTerm: UInt64 { base?.copy.term ?? 0 }
+    private var baseTerm: ClockReading { base?.copy.term ?? .zero }
 
     /// Whether the base is the last owner's copy. That copy has every write, so the other copies of its group have nothing to add.
     private var isOrderly: Bool { base?.copy.isLastOwner == true && baseTerm == latestTerm }
 
     /// Returns the clock reading at which a copy diverged from the oldest group's copies, or `nil` if it has not diverged.
-    private func divergence(of copy: SlotCopy) -> UInt64? {
+    private func divergence(of copy: SlotCopy) -> ClockReading? {
         if copy.origin != establishedOrigin {
             return copy.origin
         }
@@ -150,7 +150,7 @@ struct TakeoverPlanner {
             let isFirstStep = baseSteps.isEmpty && steps.isEmpty
             if isFirstStep, hasNoUsableData {
                 // Replace an empty local copy instead of merging into it. In a merge, the batch's watermarks could reject its own entries.
-                steps.append(Step(peer, .replace(keepingSince: 0)))
+                steps.append(Step(peer, .replace(keepingSince: .zero)))
             } else {
                 steps.append(Step(peer, .merge(since: baseTerm)))
             }
@@ -184,7 +184,7 @@ struct TakeoverPlanner {
     /// Describes this peer's copy after the last step.
     /// - Parameter hasMerges: Whether the plan fetches from any copy other than the base.
     private func result(hasMerges: Bool) -> SlotCopy {
-        let newTerm = max(clock, latestTerm &+ 1)
+        let newTerm = max(clock, latestTerm.successor)
         var result = SlotCopy(origin: origin, term: newTerm, isComplete: true, isLastOwner: true)
 
         // The replicas stay in sync only if this peer ends up with exactly the data that the last owner had.

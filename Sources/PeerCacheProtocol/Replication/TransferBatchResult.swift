@@ -10,7 +10,7 @@ package struct TransferBatchResult {
         package var version: UInt64
         /// The time to live, measured from the stamp, or `nil` for none. It is saved here because the value is fetched later, and that
         /// response has no time to live if the value has expired.
-        package var ttlMilliseconds: UInt64?
+        package var ttl: TimeToLive?
     }
 
     /// The sender's watermark for one bucket. Raising it before the bucket's deferred values have arrived would reject those values.

@@ -35,9 +35,9 @@ extension TransferPlan {
         takingOver own: SlotCopy,
         as me: PeerID,
         others: [PeerCopy],
-        origin: UInt64,
-        clock: UInt64,
-        startTimes: [UInt64] = []
+        origin: ClockReading,
+        clock: ClockReading,
+        startTimes: [ClockReading] = []
     ) {
         let planner = TakeoverPlanner(own: own, me: me, others: others, origin: origin, clock: clock, startTimes: startTimes)
         self = planner.makePlan()

@@ -11,9 +11,9 @@ package struct PlacementMember: Hashable, Sendable {
     /// The member's failure domain. Members with equal strings share a domain, even if the string is empty.
     package var zone: String
     /// The clock reading at which the member started, or zero if unknown. It is used when clusters merge, and never to assign slots.
-    package var started: UInt64
+    package var started: ClockReading
 
-    package init(id: PeerID, weight: Int = 1, zone: String = "", started: UInt64 = 0) {
+    package init(id: PeerID, weight: Int = 1, zone: String = "", started: ClockReading = .zero) {
         self.id = id
         self.weight = weight
         self.zone = zone

@@ -47,7 +47,7 @@ package struct BatchBuilder: ~Copyable {
         var entry = makeEntry(cache, info.stamp, name: name)
         entry.key = arena.data(key)
         entry.kind = Self.kind(of: info, content: content).rawValue
-        entry.ttl_ms = WireEncoder.encoded(info.ttlMilliseconds)
+        entry.ttl_ms = WireEncoder.encoded(info.ttl)
 
         if info.isAbsence {
             entry.value = arena.data(WireAbsence.value)
@@ -77,7 +77,7 @@ package struct BatchBuilder: ~Copyable {
     /// Returns an entry without a key or a value, and adds its cache to the batch's list of names if it is not there yet.
     private mutating func makeEntry(_ cache: CacheIndex, _ stamp: Stamp, name: () -> [UInt8]) -> Peercache__Entry {
         var entry = empty(peercache__entry__init)
-        entry.stamp_clock = stamp.clock
+        entry.stamp_clock = stamp.clock.rawValue
         entry.stamp_origin = stamp.origin
         if let position = cachePositions[cache.value] {
             entry.cache = position
@@ -105,7 +105,7 @@ package struct BatchBuilder: ~Copyable {
         let watermarkEntries = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
         var message = empty(peercache__bucket__init)
         message.index = UInt32(bucket.index)
-        message.watermark_clock = watermark.clock
+        message.watermark_clock = watermark.clock.rawValue
         message.watermark_origin = watermark.origin
         (message.n_entries, message.entries) = arena.messages(entries)
         (message.n_cache_watermarks, message.cache_watermarks) = arena.messages(watermarkEntries)

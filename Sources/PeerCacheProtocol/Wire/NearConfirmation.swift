@@ -8,8 +8,8 @@ package struct NearConfirmation: Hashable, Sendable {
     /// The removals in one cache that the owner has applied since the position in the request.
     package struct Removals: Hashable, Sendable {
         package let cache: [UInt8]
-        /// The clock reading of the latest `removeAll`, or 0 if there was none.
-        package var clearedThrough: UInt64 = 0
+        /// The clock reading of the latest `removeAll`, or zero if there was none.
+        package var clearedThrough = ClockReading.zero
         package var tags: [TagRemovalRecord] = []
         /// Whether some tag removals are missing from `tags`, because the owner has discarded them.
         package var isIncomplete = false
@@ -64,16 +64,23 @@ extension NearConfirmation.Removals {
         let cache = try WireDecoder.cacheName(message.cache)
         let tags = UnsafeBufferPointer(start: message.tags, count: message.n_tags)
         let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
-        let records = zip(tags, clocks).map { tag, clock in TagRemovalRecord(tag: HashedTag(rawValue: tag), clock: clock) }
-        return Self(cache: Array(cache), clearedThrough: message.cleared_through, tags: records, isIncomplete: message.incomplete != 0)
+        let records = zip(tags, clocks).map { tag, clock in
+            TagRemovalRecord(tag: HashedTag(rawValue: tag), clock: ClockReading(rawValue: clock))
+        }
+        return Self(
+            cache: Array(cache),
+            clearedThrough: ClockReading(rawValue: message.cleared_through),
+            tags: records,
+            isIncomplete: message.incomplete != 0
+        )
     }
 
     fileprivate func encoded(in arena: BumpArena) -> Peercache__NearRemovals {
         var message = empty(peercache__near_removals__init)
         message.cache = arena.data(cache)
-        message.cleared_through = clearedThrough
+        message.cleared_through = clearedThrough.rawValue
         (message.n_tags, message.tags) = arena.repeated(tags.map(\.tag.rawValue))
-        (message.n_clocks, message.clocks) = arena.repeated(tags.map(\.clock))
+        (message.n_clocks, message.clocks) = arena.repeated(tags.map(\.clock.rawValue))
         message.incomplete = isIncomplete ? 1 : 0
         return message
     }

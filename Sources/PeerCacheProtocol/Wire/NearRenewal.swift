@@ -1,5 +1,6 @@
 internal import CPeerCacheProtobuf
 internal import CPeerCacheWire
+package import PeerCacheCore
 
 /// A reader's request to renew all of its near-cache entries from one owner. It also reports which of those entries have been read.
 package struct NearRenewal: Hashable, Sendable {
@@ -9,10 +10,10 @@ package struct NearRenewal: Hashable, Sendable {
         /// The keys, encoded as ``WireKeys``.
         package var keys: [UInt8] = []
         /// For each key, the clock reading in the stamp of the reader's entry.
-        package var clocks: [UInt64] = []
+        package var clocks: [ClockReading] = []
 
         /// Calls `body` with each key and its clock reading.
-        package func forEach(_ body: (_ key: UnsafeRawBufferPointer, _ clock: UInt64) -> Void) {
+        package func forEach(_ body: (_ key: UnsafeRawBufferPointer, _ clock: ClockReading) -> Void) {
             keys.withUnsafeBytes { bytes in
                 guard let keys = WireKeys(bytes, countMax: clocks.count) else { return }
                 for (key, clock) in zip(keys, clocks) {
@@ -59,14 +60,14 @@ extension NearRenewal.Reads {
         let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
         guard WireKeys(keys, countMax: clocks.count)?.count == clocks.count else { throw .undecodable }
         let cache = try WireDecoder.cacheName(message.cache)
-        return Self(cache: Array(cache), keys: Array(keys), clocks: Array(clocks))
+        return Self(cache: Array(cache), keys: Array(keys), clocks: clocks.map(ClockReading.init(rawValue:)))
     }
 
     fileprivate func encoded(in arena: BumpArena) -> Peercache__NearReads {
         var message = empty(peercache__near_reads__init)
         message.cache = arena.data(cache)
         message.keys = arena.data(keys)
-        (message.n_clocks, message.clocks) = arena.repeated(clocks)
+        (message.n_clocks, message.clocks) = arena.repeated(clocks.map(\.rawValue))
         return message
     }
 }

@@ -53,7 +53,7 @@ package enum PayloadDecoder {
 
     private static func bucket(_ message: Peercache__Bucket, cacheCount: Int) throws(WireError) -> Bucket {
         guard let index = BucketIndex(index: Int(message.index)) else { throw .undecodable }
-        let watermark = Stamp(clock: message.watermark_clock, origin: message.watermark_origin)
+        let watermark = Stamp(clock: ClockReading(rawValue: message.watermark_clock), origin: message.watermark_origin)
         let entries = try WireDecoder.elements(message.entries, message.n_entries).map { raw throws(WireError) in
             try entry(raw, cacheCount: cacheCount)
         }
@@ -79,8 +79,8 @@ package enum PayloadDecoder {
             key: key,
             value: UnsafeRawBufferPointer(value),
             tags: tags,
-            stamp: Stamp(clock: message.stamp_clock, origin: message.stamp_origin),
-            ttlMilliseconds: WireDecoder.ttl(message.ttl_ms),
+            stamp: Stamp(clock: ClockReading(rawValue: message.stamp_clock), origin: message.stamp_origin),
+            ttl: WireDecoder.ttl(message.ttl_ms),
             kind: kind
         )
     }
@@ -116,7 +116,7 @@ package enum PayloadDecoder {
     ) throws(WireError) -> [SlotsSince] {
         guard count <= SlotsSince.countMax else { throw .tooManyItems }
         return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
-            SlotsSince(since: raw.since, slots: try slots(raw.slots))
+            SlotsSince(since: ClockReading(rawValue: raw.since), slots: try slots(raw.slots))
         }
     }
 
@@ -127,7 +127,7 @@ package enum PayloadDecoder {
     ) throws(WireError) {
         guard count <= WireLimits.itemsMax else { throw .tooManyItems }
         for raw in WireDecoder.elements(pointers, count) {
-            body(try WireDecoder.cacheName(raw.cache), Stamp(clock: raw.clock, origin: raw.origin))
+            body(try WireDecoder.cacheName(raw.cache), Stamp(clock: ClockReading(rawValue: raw.clock), origin: raw.origin))
         }
     }
 
@@ -158,7 +158,10 @@ package enum PayloadDecoder {
 
     private static func summary(at position: Int, in message: Peercache__Compare) throws(WireError) -> BucketSummary {
         guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
-        let watermark = Stamp(clock: message.watermark_clocks[position], origin: message.watermark_origins[position])
+        let watermark = Stamp(
+            clock: ClockReading(rawValue: message.watermark_clocks[position]),
+            origin: message.watermark_origins[position]
+        )
 
         // The digest's cells are followed by its two other words.
         let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)

@@ -30,7 +30,7 @@ package enum PayloadEncoder {
     static func slotTimes(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__SlotsSince] {
         times.map { time in
             var message = empty(peercache__slots_since__init)
-            message.since = time.since
+            message.since = time.since.rawValue
             message.slots = arena.data(time.slots.bytes)
             return message
         }
@@ -40,7 +40,7 @@ package enum PayloadEncoder {
         watermarks.map { cache, watermark in
             var message = empty(peercache__cache_watermark__init)
             message.cache = arena.data(cache)
-            message.clock = watermark.clock
+            message.clock = watermark.clock.rawValue
             message.origin = watermark.origin
             return message
         }
@@ -52,7 +52,7 @@ package enum PayloadEncoder {
             let words = summaries.flatMap { $0.digest.cells + [$0.digest.older, $0.digest.newestUnit] }
             (message.n_buckets, message.buckets) = arena.repeated(summaries.map { UInt32($0.index.index) })
             (message.n_words, message.words) = arena.repeated(words)
-            (message.n_watermark_clocks, message.watermark_clocks) = arena.repeated(summaries.map(\.watermark.clock))
+            (message.n_watermark_clocks, message.watermark_clocks) = arena.repeated(summaries.map(\.watermark.clock.rawValue))
             (message.n_watermark_origins, message.watermark_origins) = arena.repeated(summaries.map(\.watermark.origin))
         }
     }

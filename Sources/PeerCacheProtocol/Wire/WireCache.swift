@@ -1,3 +1,5 @@
+package import PeerCacheCore
+
 /// Describes a primary-backup cache in an `announceCaches` request. The description lets a peer store values for a cache it has not
 /// registered.
 package struct WireCache: Hashable, Sendable {
@@ -7,8 +9,8 @@ package struct WireCache: Hashable, Sendable {
     package var type: UInt32
     package var copies: Int
     package var ackedBy: Int
-    package var nearMilliseconds: UInt64
-    package var staleMilliseconds: UInt64
+    package var nearFor: TimeToLive
+    package var staleFor: TimeToLive
     /// Whether the cache's values begin with a ``SourceVersion``.
     package var isVersioned: Bool
     /// Whether the sender learned of the cache from another peer, instead of registering it.
@@ -27,8 +29,8 @@ package struct WireCache: Hashable, Sendable {
         type: UInt32,
         copies: Int,
         ackedBy: Int,
-        nearMilliseconds: UInt64,
-        staleMilliseconds: UInt64,
+        nearFor: TimeToLive,
+        staleFor: TimeToLive,
         isVersioned: Bool,
         isRelayed: Bool,
         replaces: [UInt8] = []
@@ -37,8 +39,8 @@ package struct WireCache: Hashable, Sendable {
         self.type = type
         self.copies = copies
         self.ackedBy = ackedBy
-        self.nearMilliseconds = nearMilliseconds
-        self.staleMilliseconds = staleMilliseconds
+        self.nearFor = nearFor
+        self.staleFor = staleFor
         self.isVersioned = isVersioned
         self.isRelayed = isRelayed
         self.replaces = replaces

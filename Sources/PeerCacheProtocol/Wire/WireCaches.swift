@@ -1,5 +1,6 @@
 internal import CPeerCacheProtobuf
 internal import CPeerCacheWire
+internal import PeerCacheCore
 
 /// Encodes and decodes the payload of an `announceCaches` request.
 package enum WireCaches {
@@ -20,8 +21,8 @@ package enum WireCaches {
         (message.n_inputs, message.inputs) = arena.repeated(cache.inputs.map { arena.data($0) })
         message.copies = UInt32(clamping: cache.copies)
         message.acked_by = UInt32(clamping: cache.ackedBy)
-        message.near_ms = cache.nearMilliseconds
-        message.stale_ms = cache.staleMilliseconds
+        message.near_ms = cache.nearFor.milliseconds
+        message.stale_ms = cache.staleFor.milliseconds
         message.versioned = cache.isVersioned ? 1 : 0
         message.relayed = cache.isRelayed ? 1 : 0
         if let options = cache.hostOptions {
@@ -48,8 +49,8 @@ package enum WireCaches {
             type: message.fingerprint,
             copies: Int(message.copies),
             ackedBy: Int(message.acked_by),
-            nearMilliseconds: message.near_ms,
-            staleMilliseconds: message.stale_ms,
+            nearFor: TimeToLive(milliseconds: message.near_ms),
+            staleFor: TimeToLive(milliseconds: message.stale_ms),
             isVersioned: message.versioned != 0,
             isRelayed: message.relayed != 0,
             replaces: Array(try WireDecoder.cacheName(message.replaces))

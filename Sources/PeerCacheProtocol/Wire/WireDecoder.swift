@@ -1,6 +1,6 @@
 internal import CPeerCacheProtobuf
 internal import CPeerCacheWire
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheStore
 
@@ -24,10 +24,11 @@ package final class WireDecoder {
     package var arenaBytesAllocated: Int { arena.allocatedBytes }
 
     /// Returns a frame's clock reading without decoding the rest, or `nil` if the frame does not begin with one.
-    package static func clock(of frame: UnsafeRawBufferPointer) -> UInt64? {
+    package static func clock(of frame: UnsafeRawBufferPointer) -> ClockReading? {
         let fieldBytes = WireEncoder.tagBytes + MemoryLayout<UInt64>.size
         guard frame.count >= fieldBytes, frame[0] == WireEncoder.clockTag else { return nil }
-        return UInt64(littleEndian: frame.loadUnaligned(fromByteOffset: WireEncoder.tagBytes, as: UInt64.self))
+        let littleEndian = frame.loadUnaligned(fromByteOffset: WireEncoder.tagBytes, as: UInt64.self)
+        return ClockReading(rawValue: UInt64(littleEndian: littleEndian))
     }
 
     /// Checks a frame's structure, and then calls `body` for each of its messages. A message's pointers are valid only during that call.
@@ -101,19 +102,19 @@ package final class WireDecoder {
         }
         var request = WireRequest(kind: kind, cache: try cacheName(message.cache))
         request.id = message.id
-        request.deadlineMilliseconds = message.deadline_ms
+        request.timeout = message.deadline_ms == 0 ? nil : .milliseconds(Int64(message.deadline_ms))
         request.fingerprint = message.fingerprint
         request.key = try key(message.key)
         request.value = UnsafeRawBufferPointer(message.value)
-        request.ttlMilliseconds = ttl(message.ttl_ms)
-        request.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
+        request.ttl = ttl(message.ttl_ms)
+        request.stamp = Stamp(clock: ClockReading(rawValue: message.stamp_clock), origin: message.stamp_origin)
         request.flags = RequestFlags(rawValue: message.flags).intersection(.all)
         request.chunkedBytes = try chunkedBytes(message.chunked)
         request.lease = message.lease
         // Commit 2917800d repeats the lease in `placement`, in both requests and responses.
         request.placement = request.lease == 0 ? message.placement : 0
         request.quorumCode = message.quorum_code
-        request.expectedStamp = Stamp(clock: message.expected_clock, origin: message.expected_origin)
+        request.expectedStamp = Stamp(clock: ClockReading(rawValue: message.expected_clock), origin: message.expected_origin)
         if message.trace.len <= WireLimits.traceBytesMax {
             request.trace = UnsafeRawBufferPointer(message.trace)
         }
@@ -125,8 +126,8 @@ package final class WireDecoder {
         // A newer peer may send a status that this version does not know.
         var response = WireResponse(id: message.id, status: ResponseStatus(rawValue: message.status) ?? .unsupported)
         response.value = UnsafeRawBufferPointer(message.value)
-        response.ttlMilliseconds = ttl(message.ttl_ms)
-        response.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
+        response.ttl = ttl(message.ttl_ms)
+        response.stamp = Stamp(clock: ClockReading(rawValue: message.stamp_clock), origin: message.stamp_origin)
         response.chunkedBytes = try chunkedBytes(message.chunked)
         let truncatedText = UnsafeRawBufferPointer(message.message).prefix(WireLimits.messageBytesMax)
         response.message = UnsafeRawBufferPointer(rebasing: truncatedText)
@@ -134,7 +135,7 @@ package final class WireDecoder {
         response.placement = response.lease == 0 ? message.placement : 0
         response.nearNumber = message.near_number
         response.sourceVersion = message.source_version
-        response.replicatedThrough = message.replicated_through
+        response.replicatedThrough = ClockReading(rawValue: message.replicated_through)
         response.miss = WireMiss(rawValue: message.miss)
         response.isExpired = message.expired != 0
         response.tags = try tags(message.tags)
@@ -142,7 +143,7 @@ package final class WireDecoder {
     }
 
     private static func invalidation(_ message: Peercache__Invalidation) -> WireInvalidation {
-        let stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
+        let stamp = Stamp(clock: ClockReading(rawValue: message.stamp_clock), origin: message.stamp_origin)
         let subject: WireInvalidation.Subject = message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp)
         return WireInvalidation(subject, number: message.number)
     }
@@ -171,8 +172,8 @@ package final class WireDecoder {
     }
 
     /// Decodes a time to live that ``WireEncoder/encoded(_:)`` has encoded.
-    static func ttl(_ encoded: UInt64) -> UInt64? {
-        encoded == 0 ? nil : encoded - 1
+    static func ttl(_ encoded: UInt64) -> TimeToLive? {
+        encoded == 0 ? nil : TimeToLive(milliseconds: encoded - 1)
     }
 
     /// Returns the elements of a repeated message field. protobuf-c never leaves a null pointer among them.

@@ -1,6 +1,6 @@
 internal import CPeerCacheProtobuf
 internal import CPeerCacheWire
-internal import PeerCacheCore
+package import PeerCacheCore
 package import PeerCacheMembership
 
 /// Encodes the individual items of a `PeerFrame`.
@@ -45,25 +45,25 @@ package enum WireEncoder {
     /// - Parameters:
     ///   - header: The start of the frame, with room for ``headerBytes`` bytes.
     ///   - frameBytes: The size of the whole frame, including the header.
-    package static func writeHeader(into header: UnsafeMutableRawPointer, frameBytes: Int, hlc: UInt64) {
+    package static func writeHeader(into header: UnsafeMutableRawPointer, frameBytes: Int, reading: ClockReading) {
         let payload = header + WireLimits.frameLengthBytes
         let payloadBytes = UInt32(truncatingIfNeeded: frameBytes - WireLimits.frameLengthBytes)
         header.storeBytes(of: payloadBytes.bigEndian, as: UInt32.self)
         payload.storeBytes(of: clockTag, as: UInt8.self)
-        payload.storeBytes(of: hlc.littleEndian, toByteOffset: tagBytes, as: UInt64.self)
+        payload.storeBytes(of: reading.rawValue.littleEndian, toByteOffset: tagBytes, as: UInt64.self)
     }
 
     package static func request(_ request: WireRequest, append: Append) {
         var message = empty(peercache__request__init)
         message.id = request.id
         message.kind = request.kind.rawValue
-        message.deadline_ms = request.deadlineMilliseconds
+        message.deadline_ms = UInt32(clamping: request.timeout?.millisecondsRoundedUp ?? 0)
         message.cache = .init(request.cache)
         message.fingerprint = request.fingerprint
         message.key = .init(request.key)
         message.value = .init(request.value)
-        message.ttl_ms = encoded(request.ttlMilliseconds)
-        message.stamp_clock = request.stamp.clock
+        message.ttl_ms = encoded(request.ttl)
+        message.stamp_clock = request.stamp.clock.rawValue
         message.stamp_origin = request.stamp.origin
         message.flags = request.flags.rawValue
         message.chunked = request.chunkedBytes
@@ -71,7 +71,7 @@ package enum WireEncoder {
         message.placement = request.placement
         message.quorum_code = request.quorumCode
         message.trace = .init(request.trace)
-        message.expected_clock = request.expectedStamp.clock
+        message.expected_clock = request.expectedStamp.clock.rawValue
         message.expected_origin = request.expectedStamp.origin
         message.tags = .init(request.tags)
         pack(&message, as: .requests, append)
@@ -82,8 +82,8 @@ package enum WireEncoder {
         message.id = response.id
         message.status = response.status.rawValue
         message.value = .init(response.value)
-        message.ttl_ms = encoded(response.ttlMilliseconds)
-        message.stamp_clock = response.stamp.clock
+        message.ttl_ms = encoded(response.ttl)
+        message.stamp_clock = response.stamp.clock.rawValue
         message.stamp_origin = response.stamp.origin
         message.chunked = response.chunkedBytes
         message.message = .init(response.message)
@@ -91,7 +91,7 @@ package enum WireEncoder {
         message.placement = response.placement
         message.near_number = response.nearNumber
         message.source_version = response.sourceVersion
-        message.replicated_through = response.replicatedThrough
+        message.replicated_through = response.replicatedThrough.rawValue
         message.miss = response.miss?.rawValue ?? 0
         message.expired = response.isExpired ? 1 : 0
         message.tags = .init(response.tags)
@@ -143,16 +143,16 @@ package enum WireEncoder {
             message.everything = 1
         case .key(let hash, let stamp):
             message.hash = hash
-            message.stamp_clock = stamp.clock
+            message.stamp_clock = stamp.clock.rawValue
             message.stamp_origin = stamp.origin
         }
         pack(&message, as: .invalidations, append)
     }
 
     /// Encodes a time to live. "No expiry" is the common case, so it is encoded as zero, which takes no bytes on the wire.
-    static func encoded(_ ttlMilliseconds: UInt64?) -> UInt64 {
-        guard let ttlMilliseconds else { return 0 }
-        return ttlMilliseconds == .max ? .max : ttlMilliseconds + 1
+    static func encoded(_ ttl: TimeToLive?) -> UInt64 {
+        guard let ttl else { return 0 }
+        return ttl == .max ? .max : ttl.milliseconds + 1
     }
 
     /// Appends a submessage, with its tag and length, as the given field of the frame.

@@ -17,20 +17,15 @@ package struct WireEntry {
     package var tags = ValueTags.empty
     package var stamp: Stamp
     /// The time to live, measured from the stamp, or `nil` if the entry does not expire.
-    package var ttlMilliseconds: UInt64?
+    package var ttl: TimeToLive?
     package var kind: Kind
 }
 
 extension EntryInfo {
-    /// The time to live in milliseconds, measured from the stamp. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)``
+    /// The time to live, measured from the stamp. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)``
     /// reproduces this entry's expiry.
-    package var ttlMilliseconds: UInt64? {
-        guard let expiry else { return nil }
-        let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))
-        let milliseconds = ticks * Tick.milliseconds
-        // The ticks count from the start of the stamp's tick, but the time to live counts from the stamp itself.
-        let offsetInTick = stamp.milliseconds % Tick.milliseconds
-        return milliseconds - Swift.min(milliseconds, offsetInTick)
+    package var ttl: TimeToLive? {
+        expiry?.timeLeft(at: stamp.time)
     }
 }
 

@@ -48,13 +48,13 @@ extension WireEncoder {
             pack(&message, as: .gossip, append)
         case .digest(let digest):
             message.digest = digest.low
-            message.cutoff = digest.cutoff
+            message.cutoff = digest.cutoff.rawValue
             pack(&message, words: [digest.high], append)
         case .ranges(let cutoff, let sums):
-            message.cutoff = cutoff
+            message.cutoff = cutoff.rawValue
             pack(&message, words: sums, append)
         case .summary(let summary):
-            message.cutoff = summary.cutoff
+            message.cutoff = summary.cutoff.rawValue
             message.is_complete = summary.isComplete ? 1 : 0
             message.peer = summary.from
             let ids = [summary.through] + summary.entries.map(\.id)
@@ -125,9 +125,9 @@ extension WireDecoder {
             return .accusation(Accusation(step, message.peer, incarnation: message.incarnation))
         case .digest:
             guard let high = words.first else { throw .badMember }
-            return .digest(TableDigest(low: message.digest, high: high, cutoff: message.cutoff))
+            return .digest(TableDigest(low: message.digest, high: high, cutoff: ClockReading(rawValue: message.cutoff)))
         case .ranges:
-            return .ranges(cutoff: message.cutoff, sums: Array(words))
+            return .ranges(cutoff: ClockReading(rawValue: message.cutoff), sums: Array(words))
         case .summary:
             return .summary(try summary(message, words: words))
         case .fetch:
@@ -158,7 +158,13 @@ extension WireDecoder {
             entries.append(try TableSummary.Entry(id: id, wireState: state))
         }
         let isComplete = message.is_complete != 0
-        return TableSummary(from: message.peer, through: through, entries: entries, isComplete: isComplete, cutoff: message.cutoff)
+        return TableSummary(
+            from: message.peer,
+            through: through,
+            entries: entries,
+            isComplete: isComplete,
+            cutoff: ClockReading(rawValue: message.cutoff)
+        )
     }
 }
 

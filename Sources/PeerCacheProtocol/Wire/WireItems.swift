@@ -6,13 +6,13 @@ package struct WireItem: Hashable, Sendable {
     /// The metadata that a near-cache entry needs.
     package struct NearCacheMetadata: Hashable, Sendable {
         package var stamp: Stamp
-        package var ttlMilliseconds: UInt64?
+        package var ttl: TimeToLive?
         /// The value's tags.
         package var tags: ValueTags
 
-        package init(stamp: Stamp, ttlMilliseconds: UInt64?, tags: ValueTags = .empty) {
+        package init(stamp: Stamp, ttl: TimeToLive?, tags: ValueTags = .empty) {
             self.stamp = stamp
-            self.ttlMilliseconds = ttlMilliseconds
+            self.ttl = ttl
             self.tags = tags
         }
     }
@@ -106,7 +106,10 @@ package struct WireItems: Sequence, IteratorProtocol {
 
     private mutating func readMetadata(of kind: Kind) -> WireItem.NearCacheMetadata? {
         guard let ttl = read(UInt64.self), let clock = read(UInt64.self), let origin = read(UInt32.self) else { return nil }
-        var metadata = WireItem.NearCacheMetadata(stamp: Stamp(clock: clock, origin: origin), ttlMilliseconds: WireDecoder.ttl(ttl))
+        var metadata = WireItem.NearCacheMetadata(
+            stamp: Stamp(clock: ClockReading(rawValue: clock), origin: origin),
+            ttl: WireDecoder.ttl(ttl)
+        )
         guard kind == .valueWithTags else { return metadata }
 
         guard let length = read(UInt16.self), Int(length) <= remainingBytes else { return nil }
@@ -149,8 +152,8 @@ package struct WireItems: Sequence, IteratorProtocol {
         bytes.append(littleEndian: header.packed)
 
         if let metadata {
-            bytes.append(littleEndian: WireEncoder.encoded(metadata.ttlMilliseconds))
-            bytes.append(littleEndian: metadata.stamp.clock)
+            bytes.append(littleEndian: WireEncoder.encoded(metadata.ttl))
+            bytes.append(littleEndian: metadata.stamp.clock.rawValue)
             bytes.append(littleEndian: metadata.stamp.origin)
             if header.kind == .valueWithTags {
                 bytes.append(littleEndian: UInt16(truncatingIfNeeded: metadata.tags.bytes.count))

@@ -1,3 +1,5 @@
+package import PeerCacheCore
+
 /// The limits that both ends of a connection must agree on. Sizes are checked before any memory is allocated.
 package enum WireLimits {
     /// The maximum size of a frame's payload.
@@ -5,12 +7,12 @@ package enum WireLimits {
     /// Larger values are sent in chunks of this size.
     package static let chunkBytes = 256 * 1024
     /// The longest time to live. The wire adds 1 to every TTL, so that zero can mean that there is none.
-    package static let ttlMillisecondsMax = UInt64.max - 1
+    package static let ttlMax = TimeToLive(milliseconds: .max - 1)
     /// The size of the big-endian length that precedes each frame.
     package static let frameLengthBytes = 4
     package static let keyBytesMax = 1024
     /// Callers stop waiting for a peer that has been unresponsive for this long, even if their deadline is later.
-    package static let unresponsiveMilliseconds: UInt64 = 2_500
+    package static var unresponsiveTimeout: TimeSpan { .milliseconds(2_500) }
     package static let cacheNameBytesMax = 128
     package static let messageBytesMax = 1024
     /// A larger trace context is omitted by the sender and ignored by the receiver.

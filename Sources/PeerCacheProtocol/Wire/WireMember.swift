@@ -21,9 +21,9 @@ extension Peercache__Member {
         id_low = update.id.low
         incarnation = update.incarnation
         status = UInt32(update.status.rawValue)
-        hlc = update.recordTimestamp
+        hlc = update.recordTimestamp.rawValue
         cause = update.cause?.optionalField ?? 0
-        since = update.since
+        since = update.since.rawValue
         accuser = update.accuser
 
         guard let record = update.record else { return }
@@ -36,7 +36,7 @@ extension Peercache__Member {
         weight = UInt32(record.weight)
         version_low = UInt32(record.versionLow)
         version_high = UInt32(record.versionHigh)
-        started = record.started
+        started = record.started.rawValue
     }
 }
 
@@ -61,7 +61,7 @@ extension Member {
         guard let versionHigh = UInt16(exactly: message.version_high), versionLow <= versionHigh else { throw .badMember }
         record.versionLow = versionLow
         record.versionHigh = versionHigh
-        record.started = message.started
+        record.started = ClockReading(rawValue: message.started)
     }
 
     /// Decodes the fields that every update has, and leaves the rest of the record empty.
@@ -72,14 +72,14 @@ extension Member {
 
         var record = MemberRecord(id: id, address: PeerAddress(host: "", port: 0))
         record.incarnation = message.incarnation
-        record.hlc = message.hlc
+        record.hlc = ClockReading(rawValue: message.hlc)
 
         var cause: DeathCause?
         if status == .dead {
             // A newer peer may send a cause that this version does not know. The member is dead regardless.
             cause = DeathCause(optionalField: message.cause) ?? .silent
         }
-        self.init(record, status: status, cause: cause, since: message.since)
+        self.init(record, status: status, cause: cause, since: ClockReading(rawValue: message.since))
     }
 
 }

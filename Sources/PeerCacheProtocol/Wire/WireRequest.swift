@@ -5,15 +5,16 @@ package struct WireRequest {
     /// The ID that the response will carry, or zero if the sender expects no response.
     package var id: UInt64 = 0
     package var kind: RequestKind
-    /// The time until the caller's deadline, or zero if there is none.
-    package var deadlineMilliseconds: UInt32 = 0
+    /// The time until the caller's deadline, or `nil` if there is none. The wire rounds it up to whole milliseconds, and treats zero as
+    /// `nil`.
+    package var timeout: TimeSpan?
     package var cache: UnsafeRawBufferPointer
     /// The fingerprint of the cache's key type, value type and codec. If it is zero, the receiver does not check the types.
     package var fingerprint: UInt32 = 0
     package var key = UnsafeRawBufferPointer.empty
     package var value = UnsafeRawBufferPointer.empty
     /// The time to live, or `nil` if the entry does not expire.
-    package var ttlMilliseconds: UInt64?
+    package var ttl: TimeToLive?
     /// In a `set`, `remove` or `compareAndSet` request, this is the caller's clock reading when it sent the request.
     package var stamp = Stamp.zero
     /// The stamp that the receiver compares with the key's stamp.
@@ -37,16 +38,15 @@ package struct WireRequest {
         self.cache = cache
     }
 
-    /// The time at which the caller stops waiting, in milliseconds since 1970 on the caller's clock. `UInt64.max` means no limit.
+    /// The time on the caller's clock at which it stops waiting, or `.distantFuture` if there is no limit.
     ///
     /// Callers give up on an unresponsive owner before their deadline. They wait until the deadline only if the value is sent in chunks.
-    package var limitMilliseconds: UInt64 {
-        guard deadlineMilliseconds > 0, stamp.clock > 0 else { return .max }
-        let timeout = UInt64(deadlineMilliseconds)
+    package var writeLimit: WallTime {
+        guard let timeout, stamp.clock > .zero else { return .distantFuture }
         if value.count > WireLimits.chunkBytes {
-            return stamp.milliseconds + timeout
+            return stamp.time + timeout
         }
-        return stamp.milliseconds + min(timeout, WireLimits.unresponsiveMilliseconds)
+        return stamp.time + min(timeout, WireLimits.unresponsiveTimeout)
     }
 }
 
@@ -86,8 +86,8 @@ extension WireRequest {
     }
 
     /// In a `lock` request, how long the caller waits for the locks.
-    package var lockWaitMilliseconds: UInt64 {
-        get { ttlMilliseconds ?? 0 }
-        set { ttlMilliseconds = newValue }
+    package var lockWait: TimeSpan {
+        get { ttl?.span ?? .zero }
+        set { ttl = TimeToLive(roundingUp: newValue) }
     }
 }

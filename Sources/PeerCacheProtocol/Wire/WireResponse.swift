@@ -6,7 +6,7 @@ package struct WireResponse {
     package var status: ResponseStatus
     package var value = UnsafeRawBufferPointer.empty
     /// The remaining time to live, or `nil` if the entry does not expire.
-    package var ttlMilliseconds: UInt64?
+    package var ttl: TimeToLive?
     package var stamp = Stamp.zero
     /// The size of a value that follows in chunks, or zero if the value is inline.
     package var chunkedBytes: UInt64 = 0
@@ -19,7 +19,7 @@ package struct WireResponse {
     /// If the status is `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
-    package var replicatedThrough: UInt64 = 0
+    package var replicatedThrough = ClockReading.zero
     /// The reason why the key was not cached when the request arrived. It is set even if a `get` then loaded the key.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
@@ -58,9 +58,9 @@ extension WireResponse {
     }
 
     /// If `inspect` has found no value, how long ago the value was dropped.
-    package var millisecondsSinceRemoval: UInt64? {
-        get { ttlMilliseconds }
-        set { ttlMilliseconds = newValue }
+    package var timeSinceRemoval: TimeSpan? {
+        get { ttl?.span }
+        set { ttl = newValue.map(TimeToLive.init(roundingDown:)) }
     }
 }
 

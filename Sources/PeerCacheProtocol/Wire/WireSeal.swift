@@ -12,7 +12,7 @@ extension PayloadEncoder {
             message.read_from = UInt32(sizes.readFrom)
             message.acked_by = UInt32(sizes.ackedBy)
             message.query = seal.isQuery ? 1 : 0
-            message.since = seal.since
+            message.since = seal.since.rawValue
             message.slots = arena.data(seal.slots.bytes)
             (message.n_lists, message.lists) = arena.messages(seal.lists.map { openList($0, arena) })
         }
@@ -27,7 +27,7 @@ extension PayloadEncoder {
             message.empty = arena.data(response.empty.bytes)
             message.previously_voted = arena.data(response.previouslyVoted.bytes)
             message.bootstrapped = arena.data(response.bootstrapped.bytes)
-            message.since = response.since
+            message.since = response.since.rawValue
             (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
             (message.n_discard_times, message.discard_times) = arena.messages(slotTimes(response.discardTimes, arena))
             (message.n_clear_watermarks, message.clear_watermarks) = arena.messages(cacheWatermarks(clearWatermarks, arena))
@@ -36,12 +36,12 @@ extension PayloadEncoder {
 
     private static func openList(_ open: OpenList, _ arena: BumpArena) -> Peercache__OpenList {
         var message = empty(peercache__open_list__init)
-        message.adopted_at = open.list.adoptedAt
-        message.since = open.list.since
+        message.adopted_at = open.list.adoptedAt.rawValue
+        message.since = open.list.since.rawValue
         (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap(\.words))
         (message.n_voted_placements, message.voted_placements) = arena.repeated(open.list.votedPlacements)
         (message.n_closing_placements, message.closing_placements) = arena.repeated(open.list.closingPlacements)
-        (message.n_voted_at, message.voted_at) = arena.repeated(open.list.votedAt)
+        (message.n_voted_at, message.voted_at) = arena.repeated(open.list.votedAt.map(\.rawValue))
         (message.n_slots, message.slots) = arena.repeated(open.slots.map { UInt32($0.index) })
         return message
     }
@@ -60,7 +60,13 @@ extension PayloadDecoder {
             let lists = try lists(message.lists, message.n_lists)
             let slots = try slots(message.slots)
             guard slots.count <= Seal.slotsMax else { throw .tooManyItems }
-            let seal = Seal(placement: placement, slots: slots, lists: lists, since: message.since, isQuery: message.query != 0)
+            let seal = Seal(
+                placement: placement,
+                slots: slots,
+                lists: lists,
+                since: ClockReading(rawValue: message.since),
+                isQuery: message.query != 0
+            )
             return (seal, sizes)
         }
     }
@@ -76,7 +82,7 @@ extension PayloadDecoder {
             response.previouslyVoted = try slots(message.previously_voted)
             response.bootstrapped = try slots(message.bootstrapped)
             response.empty = try slots(message.empty)
-            response.since = message.since
+            response.since = ClockReading(rawValue: message.since)
             response.discardTimes = try slotTimes(message.discard_times, message.n_discard_times)
             return response
         }
@@ -105,10 +111,10 @@ extension PayloadDecoder {
         let slots = try indices(message.slots, message.n_slots) { Slot(index: $0) }
         let list = VoterList(
             voters: voters,
-            since: message.since,
-            adoptedAt: message.adopted_at,
+            since: ClockReading(rawValue: message.since),
+            adoptedAt: ClockReading(rawValue: message.adopted_at),
             votedPlacements: votedPlacements,
-            votedAt: Array(UnsafeBufferPointer(start: message.voted_at, count: message.n_voted_at)),
+            votedAt: UnsafeBufferPointer(start: message.voted_at, count: message.n_voted_at).map(ClockReading.init(rawValue:)),
             closingPlacements: Array(UnsafeBufferPointer(start: message.closing_placements, count: message.n_closing_placements))
         )
         return OpenList(list: list, slots: slots)

@@ -1,5 +1,6 @@
 internal import CPeerCacheProtobuf
 internal import CPeerCacheWire
+internal import PeerCacheCore
 package import PeerCacheStore
 
 /// The payload of a `removeTags` request.
@@ -24,7 +25,7 @@ package struct WireTagRemovals: Hashable, Sendable {
             let tags = UnsafeBufferPointer(start: message.tags, count: message.n_tags)
             let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
             return WireTagRemovals(
-                records: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: $1) },
+                records: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: ClockReading(rawValue: $1)) },
                 recipients: Array(UnsafeBufferPointer(start: message.recipients, count: message.n_recipients))
             )
         }
@@ -33,7 +34,7 @@ package struct WireTagRemovals: Hashable, Sendable {
     package var bytes: [UInt8] {
         PayloadEncoder.packed(peercache__tag_removals__init) { message, arena in
             (message.n_tags, message.tags) = arena.repeated(records.map(\.tag.rawValue))
-            (message.n_clocks, message.clocks) = arena.repeated(records.map(\.clock))
+            (message.n_clocks, message.clocks) = arena.repeated(records.map(\.clock.rawValue))
             (message.n_recipients, message.recipients) = arena.repeated(recipients)
         }
     }

@@ -12,16 +12,16 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     }
 
     /// Records a duration. This costs two atomic additions and takes no lock.
-    package func record(_ series: Series, nanoseconds: Int64) {
+    package func record(_ series: Series, duration: TimeSpan) {
         let start = series.rawValue * width
-        storage.add(at: start + buckets.index(of: nanoseconds), 1)
+        storage.add(at: start + buckets.index(of: duration), 1)
         let sumIndex = start + width - 1
-        storage.add(at: sumIndex, UInt64(max(0, nanoseconds)))
+        storage.add(at: sumIndex, UInt64(clamping: duration.nanoseconds))
     }
 
-    /// Records the time that has elapsed since `startedAt`, which is a reading of the monotonic clock.
-    package func record(_ series: Series, since startedAt: Int64) {
-        record(series, nanoseconds: ClusterClock.monotonicNanoseconds &- startedAt)
+    /// Records the time that has elapsed since `startedAt`.
+    package func record(_ series: Series, since startedAt: MonotonicTime) {
+        record(series, duration: ClusterClock.monotonicNow - startedAt)
     }
 
     /// Returns the totals of a series, in O(buckets × stripes).

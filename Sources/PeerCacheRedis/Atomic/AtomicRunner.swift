@@ -14,7 +14,7 @@ struct AtomicRunner {
     /// The maximum number of keys that a script may use without listing them in `KEYS`. Each such key makes the script run again.
     private static let undeclaredKeysMax = 256
     /// Each rerun of a script extends the lock timeout by this much.
-    private static let rerunNanoseconds: Int64 = 20_000_000
+    private static let timePerRerun = TimeSpan.milliseconds(20)
     private static let concurrentWritesMax = 64
 
     private let command: AtomicCommand
@@ -31,12 +31,12 @@ struct AtomicRunner {
     private func run() async -> Reply {
         var keys = Set(command.keys.filter { $0.bytes.count <= server.limits.keyBytesMax })
         keys.formUnion(command.watched?.keys ?? [])
-        let startedAt = ClusterClock.monotonicNanoseconds
-        for rerun in 0...Int64(Self.undeclaredKeysMax) {
+        let startedAt = ClusterClock.monotonicNow
+        for rerun in 0...Self.undeclaredKeysMax {
             // A script runs again for each undeclared key that it uses. All of these runs share one lock timeout.
-            let start = startedAt + rerun * Self.rerunNanoseconds
-            let timeout = ServerLimits.lockTimeoutNanoseconds + Int64(keys.count) * ServerLimits.lockTimeoutNanosecondsPerKey
-            if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
+            let start = startedAt + Self.timePerRerun * rerun
+            let timeout = ServerLimits.lockTimeout + ServerLimits.lockTimeoutPerKey * keys.count
+            if rerun > 0, ClusterClock.monotonicNow > start + timeout {
                 return .error("TRYAGAIN the script timed out locking keys that are not in KEYS. Nothing was written")
             }
             do {
@@ -91,7 +91,7 @@ struct AtomicRunner {
 
     // MARK: Multi-key commands
 
-    private func runLocked(_ keys: Set<DatabaseKey>, since start: Int64) async throws -> Reply {
+    private func runLocked(_ keys: Set<DatabaseKey>, since start: MonotonicTime) async throws -> Reply {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) {
             try server.store(database).refuseIfStrict()
@@ -110,7 +110,7 @@ struct AtomicRunner {
     private func runLocked(
         _ keys: Set<DatabaseKey>,
         inOrder groups: [KeyGroup],
-        until deadline: Int64
+        until deadline: MonotonicTime
     ) async throws -> Reply {
         var locks: [Int: any KeyLocks] = [:]
         var states: [DatabaseKey: KeyState] = [:]
@@ -142,7 +142,7 @@ struct AtomicRunner {
     }
 
     /// Locks and reads keys of one database. Returns nil if an owner does not support key locks.
-    private func lock(_ keys: [DatabaseKey], in database: Int, until deadline: Int64) async throws -> (any KeyLocks)? {
+    private func lock(_ keys: [DatabaseKey], in database: Int, until deadline: MonotonicTime) async throws -> (any KeyLocks)? {
         let store = server.store(database)
         // A strict cache cannot read a key's metadata without also reading its value.
         let needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
@@ -166,9 +166,9 @@ struct AtomicRunner {
         _ keys: Set<DatabaseKey>,
         from space: KeySpace,
         _ locks: inout [Int: any KeyLocks],
-        lockDeadline: Int64
+        lockDeadline: MonotonicTime
     ) async -> Reply? {
-        let isPastDeadline = ClusterClock.monotonicNanoseconds >= lockDeadline + LockedKeys.commitNanosecondsMax
+        let isPastDeadline = ClusterClock.monotonicNow >= lockDeadline + LockedKeys.commitDelayMax
         guard !isPastDeadline, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }

@@ -3,7 +3,7 @@ internal import PeerCacheTransport
 
 /// Counts the atomic commands that are writing their keys. The port waits for them on shutdown, so that none is left partially applied.
 final class CommitGate: Sendable {
-    private static let waitNanosecondsMax: Int64 = 10_000_000_000
+    private static let waitMax = TimeSpan.seconds(10)
 
     private struct State {
         var count = 0
@@ -28,8 +28,8 @@ final class CommitGate: Sendable {
     /// Rejects further commits and waits for the running commits to finish. The wait ends early on a timeout or on cancellation.
     func close() async {
         state.withLock { $0.isClosed = true }
-        let deadline = ClusterClock.monotonicNanoseconds + Self.waitNanosecondsMax
-        while state.withLock({ $0.count > 0 }), ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
+        let deadline = ClusterClock.monotonicNow + Self.waitMax
+        while state.withLock({ $0.count > 0 }), ClusterClock.monotonicNow < deadline, !Task.isCancelled {
             try? await ClusterClock.sleep(for: .milliseconds(5))
         }
     }

@@ -1,3 +1,4 @@
+internal import PeerCacheCore
 internal import PeerCacheTransport
 
 /// The commands queued between `MULTI` and `EXEC`. Commands that use keys run as one ``AtomicCommand``, and the rest run afterwards.
@@ -11,7 +12,7 @@ struct Transaction: Sendable {
     private static let partsMax = 65_536
     private static let bytesMax = 32 << 20
     /// The total time limit for a transaction's scripts. If they exceed it, the transaction aborts before its next script starts.
-    private static let scriptNanosecondsMax: Int64 = 1_000_000_000
+    private static let scriptTimeMax = TimeSpan.seconds(1)
     private static let preloadCount = 64
 
     /// The state of the session before `MULTI`.
@@ -140,10 +141,10 @@ struct Transaction: Sendable {
     }
 
     private static func run(_ commands: [AtomicCommand], _ space: inout KeySpace) throws(AtomicCommand.Interruption) -> Reply {
-        let deadline = ClusterClock.monotonicNanoseconds + scriptNanosecondsMax
+        let deadline = ClusterClock.monotonicNow + scriptTimeMax
         var replies = ReplyList()
         for command in commands {
-            if command.runsScript, ClusterClock.monotonicNanoseconds > deadline {
+            if command.runsScript, ClusterClock.monotonicNow > deadline {
                 throw .aborted(.error("EXECABORT Transaction discarded because its scripts ran for more than a second."))
             }
             replies.append(try command.body(&space))

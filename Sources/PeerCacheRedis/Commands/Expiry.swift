@@ -1,3 +1,4 @@
+internal import PeerCacheCore
 internal import PeerCacheTransport
 
 /// Converts the expiry arguments of commands to TTLs.
@@ -29,7 +30,8 @@ enum Expiry {
         ("PXAT", .milliseconds, .unixEpoch),
     ]
 
-    static var now: Int64 { Int64(clamping: ClusterClock.wallMilliseconds) }
+    /// The wall clock as it appears in commands and replies, which is in milliseconds since 1970.
+    static var now: Int64 { Int64(clamping: ClusterClock.wallNow.milliseconds) }
 
     /// Returns whether a TTL has already run out, so that a write with this TTL removes the key instead.
     static func isImmediate(_ ttl: Duration?) -> Bool {

@@ -187,8 +187,8 @@ extension Command {
     private static let blockingKeysMax = 64
     private static let blockingSecondsEnd = 1e9
     /// The pause between two polls doubles from the first value up to the second.
-    private static let firstPollNanoseconds: Int64 = 5_000_000
-    private static let pollNanosecondsMax: Int64 = 100_000_000
+    private static let firstPollInterval = TimeSpan.milliseconds(5)
+    private static let pollIntervalMax = TimeSpan.milliseconds(100)
 
     /// Returns a command that pops from the first non-empty list. Its reply is null if all lists are empty.
     private static func popFirst(of keys: [DatabaseKey]) -> AtomicCommand {
@@ -221,24 +221,29 @@ extension Command {
         }
 
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
-        let deadline = seconds == 0 ? Int64.max : ClusterClock.monotonicNanoseconds + Int64(seconds * 1e9)
+        let deadline = seconds == 0 ? MonotonicTime.distantFuture : ClusterClock.monotonicNow + .nanoseconds(Int64(seconds * 1e9))
         // As in Redis, the client's later commands wait for this one, regardless of their keys.
         return .task(.all) { await poll(command, until: deadline, sessionID: id, server) }
     }
 
     /// Runs the command repeatedly until it returns something other than null, the deadline passes, or the client is gone.
-    private static func poll(_ command: AtomicCommand, until deadline: Int64, sessionID: Int64, _ server: RedisServer) async -> Reply {
-        var pause = firstPollNanoseconds
+    private static func poll(
+        _ command: AtomicCommand,
+        until deadline: MonotonicTime,
+        sessionID: Int64,
+        _ server: RedisServer
+    ) async -> Reply {
+        var pause = firstPollInterval
         while !Task.isCancelled, server.clients.withLock({ $0[sessionID] != nil }) {
             let reply = await AtomicRunner.run(command, on: server)
             if reply != .null {
                 return reply
             }
 
-            let remaining = deadline - ClusterClock.monotonicNanoseconds
-            guard remaining > 0 else { return .nullList }
-            try? await ClusterClock.sleep(for: .nanoseconds(min(pause, remaining)))
-            pause = min(2 * pause, pollNanosecondsMax)
+            let remaining = deadline - ClusterClock.monotonicNow
+            guard remaining > .zero else { return .nullList }
+            try? await ClusterClock.sleep(for: min(pause, remaining).duration)
+            pause = min(pause * 2, pollIntervalMax)
         }
         return .error("TRYAGAIN the server is stopping")
     }

@@ -1,4 +1,5 @@
 internal import PeerCache
+internal import PeerCacheCore
 internal import PeerCacheTransport
 internal import Synchronization
 
@@ -33,8 +34,8 @@ struct ServerInfo {
     }
 
     private var serverFields: [Field] {
-        let uptimeSeconds = max(0, ClusterClock.monotonicNanoseconds - server.started) / 1_000_000_000
-        let secondsPerDay: Int64 = 86_400
+        let uptimeSeconds = max(.zero, ClusterClock.monotonicNow - server.started) / .seconds(1)
+        let secondsPerDay = 86_400
         return [
             ("redis_version", RedisServer.version),
             ("server_name", "peercache"),

@@ -26,7 +26,7 @@ final class RedisServer: Sendable {
     let clients = Lock<[Int64: Session]>([:])
     /// Returns a snapshot of the peer, or nil if the server has no peer, as in tests.
     let snapshot: @Sendable () -> PeerSnapshot?
-    let started = ClusterClock.monotonicNanoseconds
+    let started = ClusterClock.monotonicNow
 
     let commands = Atomic<Int>(0)
     let connections = Atomic<Int>(0)

@@ -1,3 +1,4 @@
+internal import PeerCacheCore
 internal import PeerCacheTransport
 
 /// The limits that keep Redis clients from exhausting the resources of the process.
@@ -12,17 +13,17 @@ struct ServerLimits: Sendable {
     /// The maximum total size of all clients' partially received commands, excluding the first 64 KiB of each.
     var inputBytesMax = 64 << 20
 
-    static let lockTimeoutNanoseconds: Int64 = 2_000_000_000
-    static let lockTimeoutNanosecondsPerKey: Int64 = 500_000
+    static let lockTimeout = TimeSpan.seconds(2)
+    static let lockTimeoutPerKey = TimeSpan.microseconds(500)
     /// The time that a command always gets for one more attempt to lock its keys.
-    private static let lockAttemptNanoseconds: Int64 = 250_000_000
+    private static let lockAttemptTime = TimeSpan.milliseconds(250)
 
     /// Returns the monotonic time at which a command stops waiting for its key locks. The deadline always allows at least one attempt.
     /// - Parameter start: The monotonic time at which the command's timeout began.
-    func lockDeadline(keyCount: Int, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
-        let regularDeadline = start + Self.lockTimeoutNanoseconds
-        let earliestDeadline = ClusterClock.monotonicNanoseconds + Self.lockAttemptNanoseconds
-        let timeForKeys = Int64(keyCount) * Self.lockTimeoutNanosecondsPerKey
+    func lockDeadline(keyCount: Int, since start: MonotonicTime = ClusterClock.monotonicNow) -> MonotonicTime {
+        let regularDeadline = start + Self.lockTimeout
+        let earliestDeadline = ClusterClock.monotonicNow + Self.lockAttemptTime
+        let timeForKeys = Self.lockTimeoutPerKey * keyCount
         return max(regularDeadline, earliestDeadline) + timeForKeys
     }
 

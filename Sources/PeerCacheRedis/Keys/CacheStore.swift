@@ -92,7 +92,12 @@ final class CacheStore: KeyStore {
         try cache.rejectIfStrict()
     }
 
-    func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
+    func lock(
+        _ keys: [[UInt8]],
+        _ mode: LockedKeys.Mode,
+        valueBytesMax: Int?,
+        until deadline: MonotonicTime
+    ) async throws -> (any KeyLocks)? {
         try await cache.lock(keys, mode, valueBytesMax: valueBytesMax, until: deadline).map { CacheLocks(keys: $0, expiry: expiry) }
     }
 
@@ -100,9 +105,9 @@ final class CacheStore: KeyStore {
         await cache.withReadDeadline(keyCount: keyCount, body)
     }
 
-    var callTimeout: Int64 { cache.callTimeout }
+    var callTimeout: TimeSpan { cache.callTimeout }
 
-    func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result {
+    func withDeadline<Result>(_ deadline: MonotonicTime, _ body: () async throws -> Result) async throws -> Result {
         try await cache.withDeadline(deadline, body)
     }
 

@@ -10,8 +10,7 @@ final class ChangeQueue: Sendable {
 
     private struct PendingChange: Sendable {
         let body: Body
-        /// The deadline in monotonic nanoseconds.
-        let deadline: Int64
+        let deadline: MonotonicTime
         let continuation: UnsafeContinuation<Wakeup, Never>
     }
 
@@ -33,7 +32,7 @@ final class ChangeQueue: Sendable {
     private let waiting = Lock<[QueueKey: [PendingChange]]>([:])
     private static let batchSizeMax = 256
     /// The time limit for a batch, which is needed because scripts can be slow. Updates that do not start in time move to the next batch.
-    private static let batchNanosecondsMax: Int64 = 20_000_000
+    private static let batchTimeMax = TimeSpan.milliseconds(20)
 
     /// Applies `body` to the key after the updates that are already queued, and returns its replies.
     func change(
@@ -44,7 +43,7 @@ final class ChangeQueue: Sendable {
         _ body: @escaping Body
     ) async throws -> [Reply] {
         let queue = QueueKey(key: key, isScript: isScript)
-        let deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
+        let deadline = ClusterClock.monotonicNow + store.callTimeout
         switch await enqueue(body, in: queue, deadline: deadline) {
         case .done(let result):
             return try result.get()
@@ -67,7 +66,7 @@ final class ChangeQueue: Sendable {
     }
 
     /// Waits until the update has run as part of another caller's batch, or until this caller must lead a batch.
-    private func enqueue(_ body: @escaping Body, in queue: QueueKey, deadline: Int64) async -> Wakeup {
+    private func enqueue(_ body: @escaping Body, in queue: QueueKey, deadline: MonotonicTime) async -> Wakeup {
         await withUnsafeContinuation { continuation in
             let isFirst = waiting.withLock { waiting in
                 guard waiting[queue] != nil else {
@@ -87,8 +86,8 @@ final class ChangeQueue: Sendable {
     private static func apply(_ bodies: [Body], to stored: StoredValue?, _ limits: ServerLimits) -> (KeyChange, [[Reply]]) {
         var state = KeyState(stored, limits)
         var replies: [[Reply]] = []
-        let batchDeadline = ClusterClock.monotonicNanoseconds + batchNanosecondsMax
-        for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < batchDeadline {
+        let batchDeadline = ClusterClock.monotonicNow + batchTimeMax
+        for body in bodies where replies.isEmpty || ClusterClock.monotonicNow < batchDeadline {
             replies.append(body(&state))
         }
         return (state.change, replies)
@@ -103,9 +102,9 @@ final class ChangeQueue: Sendable {
     }
 
     /// Resumes and removes the followers that fail together with their batch.
-    private static func fail(_ followers: inout [PendingChange], with error: any Error, batchDeadline: Int64) {
+    private static func fail(_ followers: inout [PendingChange], with error: any Error, batchDeadline: MonotonicTime) {
         // If the batch timed out without writing anything, retry the updates whose own deadlines have not passed.
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         let code = (error as? PeerCacheError)?.code
         let wroteNothing = code == .peerUnreachable || code == .overloaded
         var failed = followers[...]

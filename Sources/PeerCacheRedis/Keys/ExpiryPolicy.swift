@@ -14,7 +14,7 @@ internal import PeerCacheStore
 /// to ask for a similar lifetime. Its value then gets a tag that marks the TTL as explicit. It would be simpler to tag all values that have
 /// the default TTL, but tagged values cannot be batched or written to the tier.
 struct ExpiryPolicy: Sendable {
-    private static let tick = Duration.milliseconds(Tick.milliseconds)
+    private static let tick = Tick.length.duration
     /// The longest time that a request or reply can be in flight. A lifetime computed from a reply can be too long by this much.
     private static let delayMax = Duration.seconds(3)
     /// The tag that marks a TTL as explicit. Its value spells "explicit" in ASCII.
@@ -52,8 +52,8 @@ struct ExpiryPolicy: Sendable {
         var value = StoredValue(value: entry.value, ttl: nil, stamp: entry.stamp)
         guard let remaining = entry.ttl else { return value }
         if let defaultTTL, entry.tags.isEmpty {
-            let age = Duration.milliseconds(Int64(readAt().milliseconds) - Int64(entry.stamp.milliseconds))
-            let lifetime = age + remaining
+            let age = readAt().time - entry.stamp.time
+            let lifetime = age.duration + remaining
             let excess = lifetime - defaultTTL - defaultPadding
             value.hasDefaultTTL = excess > .zero - Self.tick && excess <= Self.delayMax
         }

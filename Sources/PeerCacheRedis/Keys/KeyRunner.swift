@@ -141,7 +141,7 @@ struct KeyRunner: Sendable {
     /// keys are locked and read again. A strict cache always needs the locks, and uses the first read only to load missing keys.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         let unansweredReads = store.failedReads
         let replies: [Reply]
         if skipsUnlockedRead {
@@ -153,7 +153,7 @@ struct KeyRunner: Sendable {
 
         // The lock timeout normally starts now. However, an owner that did not answer the read will probably not answer the lock request
         // either. In that case, count the time spent on the read towards the timeout.
-        let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
+        let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNow : start
         guard !reply.isError else { return reply }
         if await store.areUnchanged(keys(of: plan), since: progress.startStamp) {
             return reply

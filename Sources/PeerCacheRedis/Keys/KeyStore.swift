@@ -77,10 +77,10 @@ protocol KeyStore: Sendable {
     func removeAll() async throws
     /// Calls `decide` with the current value and applies the change that it returns. Calls it again if the value changed in the meantime.
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result
-    /// The timeout for a single-key command, in nanoseconds.
-    var callTimeout: Int64 { get }
-    /// Runs the operations of a command, which must finish by `deadline`. The deadline is a monotonic time.
-    func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result
+    /// The timeout for a single-key command.
+    var callTimeout: TimeSpan { get }
+    /// Runs the operations of a command, which must finish by `deadline`.
+    func withDeadline<Result>(_ deadline: MonotonicTime, _ body: () async throws -> Result) async throws -> Result
     /// The exclusive upper bound for cursors.
     var cursorEnd: Int { get }
     /// Returns one page of keys and the cursor of the next page, which is nil after the last page. The first cursor is 0.
@@ -95,7 +95,12 @@ protocol KeyStore: Sendable {
     /// Locks and reads the keys, which must be distinct. Call this inside `LockedKeys.retrying`.
     /// - Parameter valueBytesMax: The limit on the values' total size. Pass nil to read only metadata. A strict cache then reads nothing.
     /// - Returns: The locks, or nil if an owner runs a version that does not support key locks.
-    func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
+    func lock(
+        _ keys: [[UInt8]],
+        _ mode: LockedKeys.Mode,
+        valueBytesMax: Int?,
+        until deadline: MonotonicTime
+    ) async throws -> (any KeyLocks)?
     /// Runs the reads of one command with a shared deadline. If the cache has a loader, there is no deadline.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
     var now: Stamp { get }

@@ -82,7 +82,8 @@ final class LuaStates: Sendable {
         let status = withoutActuallyEscaping(commands) { commands in
             let callback = CommandCallback(commands)
             return Self.withRun(of: script, keys: keys, arguments: arguments) { run in
-                run.deadline = ClusterClock.monotonicNanoseconds &+ time.nanosecondsSaturating
+                let deadline = ClusterClock.monotonicNow + TimeSpan(time)
+                run.deadline = deadline.nanoseconds
                 run.random_seed = .random(in: 0...UInt64.max)
                 run.only_compiles = mode == .compileOnly
                 run.context = Unmanaged.passUnretained(callback).toOpaque()

@@ -24,9 +24,9 @@ struct ScriptRun: Sendable {
             isReadOnly: isReadOnly,
             runsScript: true,
             body: { space throws(AtomicCommand.Interruption) in
-                let startedAt = ClusterClock.monotonicNanoseconds
+                let startedAt = ClusterClock.monotonicNow
                 let time = timeLeft.withLock { $0 }
-                defer { timeLeft.withLock { $0 -= .nanoseconds(ClusterClock.monotonicNanoseconds - startedAt) } }
+                defer { timeLeft.withLock { $0 -= (ClusterClock.monotonicNow - startedAt).duration } }
                 guard time > .zero else { return Self.timedOut }
                 return try run(&space, within: time)
             }

@@ -7,7 +7,7 @@ internal import PeerCacheCore
 /// evicted last. See `protocol.md, "Isolation of caches"`.
 struct EvictionOrder: ~Copyable {
     /// The size of ``eraStartTimes``, which holds one start time for each era of the ``EraClock``.
-    private static let eraBytes = EraClock.eraCount * MemoryLayout<UInt32>.stride
+    private static let eraBytes = EraClock.eraCount * MemoryLayout<Tick>.stride
     /// The size of the fixed memory, which holds ``eraStartTimes`` and then the reserve line of ``removalCauses``.
     static let tableBytes = eraBytes + LineTable.lineBytes
     /// The maximum number of caches that can have a quota at the same time.
@@ -39,7 +39,7 @@ struct EvictionOrder: ~Copyable {
     private var didResizeFail = false
     private let hitFilter: HitFilter
     /// The tick at which each era began.
-    private let eraStartTimes: UnsafeMutablePointer<UInt32>
+    private let eraStartTimes: UnsafeMutablePointer<Tick>
 
     /// - Parameters:
     ///   - isExactLRU: Whether ``PolicyKind/lru`` moves an entry to the front on every hit.
@@ -51,7 +51,7 @@ struct EvictionOrder: ~Copyable {
         self.hitFilter = hitFilter
         sets = .allocate(capacity: 1)
         sets.initialize(to: EvictionPolicy(kind, entriesExpected: entriesExpected, movesOnEveryHit: isExactLRU))
-        eraStartTimes = table.bindMemory(to: UInt32.self, capacity: EraClock.eraCount)
+        eraStartTimes = table.bindMemory(to: Tick.self, capacity: EraClock.eraCount)
         removalCauses = RemovalCauseTable(reserveLine: table + Self.eraBytes)
         switch kind {
         case .lru:
@@ -81,7 +81,7 @@ struct EvictionOrder: ~Copyable {
         removalCauses.reserveCapacity(entries: count)
         let isNewEra = clock.inserted(entries: count)
         if isNewEra {
-            eraStartTimes[Int(clock.era)] = now.value
+            eraStartTimes[Int(clock.era)] = now
             if kind == .lru, !isExactLRU {
                 hitFilter.set(clock.era)
             }
@@ -158,7 +158,7 @@ struct EvictionOrder: ~Copyable {
             if evictsReloadableFirst, !isReloadable(set: position) {
                 continue
             }
-            let lastUse = Tick(eraStartTimes[Int(entries.era(handle))])
+            let lastUse = eraStartTimes[Int(entries.era(handle))]
             if let oldestTime, oldestTime.distance(to: lastUse) >= 0 {
                 continue
             }
@@ -191,7 +191,7 @@ struct EvictionOrder: ~Copyable {
     /// this time. The time is wrong after the ``EraClock`` wraps around: a value that was last used more than `16 * n` inserts ago appears
     /// too young, where `n` is the shard's entry count.
     @inline(__always)
-    mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
+    mutating func oldestUse(_ entries: EntryMemory) -> Tick? {
         let oldest = oldest(entries)
         return oldest == 0 ? nil : eraStartTimes[Int(entries.era(oldest))]
     }

@@ -81,7 +81,8 @@ struct RemovalCauseTable: ~Copyable {
         let newest = Tick(RelaxedAtomics.load32(line + newestOffset))
         let lapTicks = Int64(max(0, lapStart.distance(to: newest)))
         let newestPosition = Int64(max(1, cursor - 1))
-        return lapStart.later(by: UInt32(lapTicks * Int64(position) / newestPosition))
+        let elapsedTicks = UInt32(lapTicks * Int64(position) / newestPosition)
+        return lapStart.later(by: TickSpan(ticks: elapsedTicks))
     }
 
     // MARK: Size

@@ -1,8 +1,10 @@
+internal import PeerCacheCore
+
 /// The data of a sampled key that all three models share.
 struct SampledKey {
     var hash: UInt32
     var cost: UInt32 = 0
-    var expiry: UInt32 = 0
+    var expiry = Tick(0)
     /// The next key in the collision chain or the free list.
     var next: UInt16
     var expires = false

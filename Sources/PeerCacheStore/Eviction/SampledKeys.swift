@@ -84,7 +84,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         let handle = find(hash)
         guard handle != 0 else { return }
         let key = keys[Int(handle)]
-        if key.expires, now.isAtOrAfter(Tick(key.expiry)) {
+        if key.expires, now.isAtOrAfter(key.expiry) {
             drop(handle)
             return
         }
@@ -120,7 +120,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         }
         let costBefore = Int(keys[Int(handle)].cost)
         keys[Int(handle)].cost = UInt32(clamping: cost)
-        keys[Int(handle)].expiry = expiry?.value ?? 0
+        keys[Int(handle)].expiry = expiry ?? Tick(0)
         keys[Int(handle)].expires = expiry != nil
         for model in 0..<Model.count {
             if !isResident(handle, in: model) {

@@ -8,10 +8,10 @@ extension Shard {
             let entry = entries[handle]
             switch causeIfUnreadable(entry, now: now) {
             case .expired:
-                return RemovalRecord(cause: .expired, at: Tick(entry.expiry))
+                return RemovalRecord(cause: .expired, at: entry.expiry)
             case .removed:
                 let stamp = entry.state.isTombstone ? entry.stamp : shared.caches.pointee.watermark(entry.cache)
-                return RemovalRecord(cause: .removed, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
+                return RemovalRecord(cause: .removed, at: Tick(at: stamp.time), stamp: stamp)
             case let cause?:
                 return RemovalRecord(cause: cause, at: now)
             case nil:

@@ -11,28 +11,28 @@ struct ShardAges: ~Copyable {
         private static let presentFlag: UInt64 = 1 << 32
         private static let reloadableFlag: UInt64 = 1 << 33
 
-        var lastUse: UInt32
+        var lastUse: Tick
         var isReloadable: Bool
 
-        init(lastUse: UInt32, isReloadable: Bool) {
+        init(lastUse: Tick, isReloadable: Bool) {
             self.lastUse = lastUse
             self.isReloadable = isReloadable
         }
 
         fileprivate init?(word: UInt64) {
             guard word != 0 else { return nil }
-            lastUse = UInt32(truncatingIfNeeded: word)
+            lastUse = Tick(UInt32(truncatingIfNeeded: word))
             isReloadable = (word & Self.reloadableFlag) != 0
         }
 
         /// The encoding that other shards read atomically. The lower half is `lastUse`, and the upper half has the flags.
         fileprivate var word: UInt64 {
             let flags = isReloadable ? Self.presentFlag | Self.reloadableFlag : Self.presentFlag
-            return flags | UInt64(lastUse)
+            return flags | UInt64(lastUse.value)
         }
 
         fileprivate func age(at now: Tick) -> Int32 {
-            Tick(lastUse).distance(to: now)
+            lastUse.distance(to: now)
         }
     }
 

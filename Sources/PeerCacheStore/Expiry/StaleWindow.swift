@@ -6,13 +6,13 @@ internal import Synchronization
 /// A cache's *stale window* is how long its values are kept after their TTL. To save memory, an entry stores only one expiry time, which is
 /// the end of the stale window. A caller that wants only fresh values passes the current time plus the stale window as `now`.
 extension ByteStore {
-    /// Sets how long the cache's values are kept after their TTL has ended, in ticks of 64 ms. Call this before the first write.
-    package func setStaleWindow(_ cache: CacheIndex, ticks: UInt32) {
-        shared.caches.pointee.state(cache.value)?.pointee.staleWindow.store(ticks, ordering: .relaxed)
+    /// Sets how long the cache's values are kept after their TTL has ended. Call this before the first write.
+    package func setStaleWindow(_ cache: CacheIndex, to window: TickSpan) {
+        shared.caches.pointee.state(cache.value)?.pointee.staleWindow.store(window, ordering: .relaxed)
     }
 
-    package func staleWindow(of cache: CacheIndex) -> UInt32 {
-        shared.caches.pointee.state(cache.value)?.pointee.staleWindow.load(ordering: .relaxed) ?? 0
+    package func staleWindow(of cache: CacheIndex) -> TickSpan {
+        shared.caches.pointee.state(cache.value)?.pointee.staleWindow.load(ordering: .relaxed) ?? .zero
     }
 
     /// Records that the loader found no value. `stamp` is the time at which the load began. A later write replaces this entry, but a load
@@ -27,8 +27,8 @@ extension ByteStore {
 
 extension EntryInfo {
     /// Returns a copy whose expiry is the end of the TTL, without the stale window.
-    package func withoutStaleWindow(_ window: UInt32) -> EntryInfo {
-        guard window > 0, !isTombstone, let expiry else { return self }
+    package func withoutStaleWindow(_ window: TickSpan) -> EntryInfo {
+        guard window > .zero, !isTombstone, let expiry else { return self }
         var info = self
         info.expiry = expiry.earlier(by: window)
         return info

@@ -34,9 +34,9 @@ package struct TimerWheel {
     /// A bit mask of the non-empty lists of each level. The vector serves as a fixed-size array, because `InlineArray` needs macOS 26.
     private var occupied = SIMD8<UInt64>.zero
     /// The wheel has already returned all entries that expire at or before this tick.
-    private var current: UInt32
+    private var current: Tick
     /// The current pass advances to the time `target`. It has reached `level`, where it has yet to visit the lists in `unvisited`.
-    private var target: UInt32
+    private var target: Tick
     private var level = 0
     private var unvisited: UInt64 = 0
     private var isScanning = false
@@ -45,8 +45,8 @@ package struct TimerWheel {
     /// - Parameter table: Points to ``tableBytes`` zeroed bytes that outlive the wheel.
     package init(table: UnsafeMutableRawPointer, now: Tick) {
         heads = table.bindMemory(to: UInt32.self, capacity: Self.listCount)
-        current = now.value
-        target = now.value
+        current = now
+        target = now
     }
 
     // MARK: Lists
@@ -80,23 +80,18 @@ package struct TimerWheel {
         UInt32(level * bitsPerLevel)
     }
 
-    /// Returns the signed distance between two ticks, which wrap around.
-    private static func ticks(from start: UInt32, to end: UInt32) -> Int32 {
-        Int32(bitPattern: end &- start)
-    }
-
     // MARK: Adding and removing entries
 
     /// Adds an entry that is not in the wheel. If it has already expired, the next pass returns it.
     package mutating func insert(_ handle: UInt32, expiry: Tick, _ entries: EntryMemory) {
-        place(handle, expiry.value, entries)
+        place(handle, expiry, entries)
         count += 1
     }
 
-    private mutating func place(_ handle: UInt32, _ expiry: UInt32, _ entries: EntryMemory) {
+    private mutating func place(_ handle: UInt32, _ expiry: Tick, _ entries: EntryMemory) {
         // Place the entry relative to `target`, because a pass in progress may already have visited the lists for earlier times.
-        let ticksLeft = max(1, Self.ticks(from: target, to: expiry))
-        let time = target &+ UInt32(bitPattern: ticksLeft)
+        let ticksLeft = max(1, target.distance(to: expiry))
+        let time = target.value &+ UInt32(bitPattern: ticksLeft)
         let level = Int(ticksLeft).highestBit / Self.bitsPerLevel
         let index = (time >> Self.shift(ofLevel: level)) & (Self.size(ofLevel: level) - 1)
         push(handle, level * Self.listsPerLevel + Int(index), entries)
@@ -154,17 +149,17 @@ package struct TimerWheel {
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
         if count == 0 {
-            return now.value != current
+            return now != current
         }
-        return isScanning || Self.ticks(from: current, to: now.value) > 0
+        return isScanning || current.distance(to: now) > 0
     }
 
     /// Removes and returns the next entry that is due at `now`. If `now` moves backwards, the wheel does not follow unless it is empty.
     /// - Parameter scansLeft: The number of entries that may still be examined. It is decremented for each one.
     package mutating func next(now: Tick, scansLeft: inout Int, _ entries: EntryMemory) -> PollResult {
         guard count > 0 else {
-            current = now.value
-            target = now.value
+            current = now
+            target = now
             isScanning = false
             return .nothing
         }
@@ -175,7 +170,7 @@ package struct TimerWheel {
                 let handle = heads[Self.draining]
                 remove(handle, entries)
                 let expiry = entries[handle].expiry
-                if Self.ticks(from: expiry, to: target) >= 0 {
+                if expiry.distance(to: target) >= 0 {
                     return .due(handle)
                 }
                 place(handle, expiry, entries)
@@ -184,8 +179,8 @@ package struct TimerWheel {
             if isScanning {
                 advance(entries)
             } else {
-                guard Self.ticks(from: current, to: now.value) > 0 else { return .nothing }
-                target = now.value
+                guard current.distance(to: now) > 0 else { return .nothing }
+                target = now
                 isScanning = true
                 startLevel(0)
             }
@@ -215,7 +210,7 @@ package struct TimerWheel {
     /// Returns how many lists of a level are between the current time and the target.
     private func steps(_ level: Int) -> UInt32 {
         let shift = Self.shift(ofLevel: level)
-        let difference = (target >> shift) &- (current >> shift)
+        let difference = (target.value >> shift) &- (current.value >> shift)
         return difference & (UInt32.max >> shift)  // The ticks may have wrapped around.
     }
 
@@ -229,7 +224,7 @@ package struct TimerWheel {
             return
         }
         unvisited = 0
-        let first = current >> Self.shift(ofLevel: level)
+        let first = current.value >> Self.shift(ofLevel: level)
         for step in 0..<steps {
             let index = (first &+ step &+ 1) & (size - 1)
             unvisited |= 1 << UInt64(index)

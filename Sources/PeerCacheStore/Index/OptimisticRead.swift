@@ -12,8 +12,8 @@ struct OptimisticRead {
     var outcome: Outcome
     var handle: UInt32 = 0
     var valueBytes: UInt32 = 0
-    var expiry: UInt32 = 0
-    var clock: UInt64 = 0
+    var expiry = Tick(0)
+    var clock = ClockReading.zero
     var origin: UInt32 = 0
     var status = EntryRef.Status(bits: 0)
 
@@ -21,13 +21,13 @@ struct OptimisticRead {
 
     @inline(__always)
     func isUnreadable(at now: Tick) -> Bool {
-        state.isTombstone || (state.expires && now.isAtOrAfter(Tick(expiry)))
+        state.isTombstone || (state.expires && now.isAtOrAfter(expiry))
     }
 
     var info: EntryInfo {
         EntryInfo(
             stamp: Stamp(clock: clock, origin: origin),
-            expiry: state.expires ? Tick(expiry) : nil,
+            expiry: state.expires ? expiry : nil,
             valueBytes: Int(valueBytes),
             isTombstone: state.isTombstone
         )

@@ -129,12 +129,12 @@ struct EntryRef {
     }
 
     /// The tick at which the entry expires. It is only valid if ``State/expires`` is set.
-    var expiry: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.expiry) }
+    var expiry: Tick {
+        @inline(__always) get { Tick(RelaxedAtomics.load32(address + Offset.expiry)) }
     }
 
-    var clock: UInt64 {
-        @inline(__always) get { RelaxedAtomics.load(address + Offset.clock) }
+    var clock: ClockReading {
+        @inline(__always) get { ClockReading(rawValue: RelaxedAtomics.load(address + Offset.clock)) }
     }
 
     var origin: UInt32 {
@@ -188,8 +188,9 @@ struct EntryRef {
         loadPair(at: Offset.hash)
     }
 
-    func loadLengthAndExpiry() -> (length: UInt32, expiry: UInt32) {
-        loadPair(at: Offset.length)
+    func loadLengthAndExpiry() -> (length: UInt32, expiry: Tick) {
+        let (length, expiry) = loadPair(at: Offset.length)
+        return (length, Tick(expiry))
     }
 
     func loadOriginAndStatus() -> (origin: UInt32, status: Status) {
@@ -204,12 +205,12 @@ struct EntryRef {
 
     /// Writes all fields that lock-free readers read. `length` is encoded as in ``WriteRequest/length``.
     @inline(__always)
-    func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: UInt32, stamp: Stamp, status: Status) {
+    func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: Tick, stamp: Stamp, status: Status) {
         RelaxedAtomics.store32(address + Offset.hash, hash)
         RelaxedAtomics.store32(address + Offset.chunk, chunk)
         RelaxedAtomics.store32(address + Offset.length, length)
-        RelaxedAtomics.store32(address + Offset.expiry, expiry)
-        RelaxedAtomics.store(address + Offset.clock, stamp.clock)
+        RelaxedAtomics.store32(address + Offset.expiry, expiry.value)
+        RelaxedAtomics.store(address + Offset.clock, stamp.clock.rawValue)
         RelaxedAtomics.store32(address + Offset.origin, stamp.origin)
         RelaxedAtomics.store32(address + Offset.status, status.bits)
     }
@@ -226,7 +227,7 @@ struct EntryRef {
         let tagBytes = Int(tagCount) &* ValueTags.tagBytes
         return EntryInfo(
             stamp: stamp,
-            expiry: state.expires ? Tick(expiry) : nil,
+            expiry: state.expires ? expiry : nil,
             valueBytes: Int(contentBytes) &- tagBytes,
             isTombstone: state.isTombstone || isAbsence,
             isAbsence: isAbsence,
@@ -244,6 +245,6 @@ struct EntryRef {
 
     @inline(__always)
     func isExpired(at now: Tick) -> Bool {
-        state.expires && now.isAtOrAfter(Tick(expiry))
+        state.expires && now.isAtOrAfter(expiry)
     }
 }

@@ -50,7 +50,7 @@ package struct BucketDigest: Hashable, Sendable {
 
     private static func checksum(hash: UInt32, stamp: Stamp, isTombstone: Bool) -> UInt32 {
         withUnsafeTemporaryAllocation(byteCount: Input.bytes, alignment: 8) { bytes in
-            bytes.storeBytes(of: stamp.clock.littleEndian, toByteOffset: Input.clockOffset, as: UInt64.self)
+            bytes.storeBytes(of: stamp.clock.rawValue.littleEndian, toByteOffset: Input.clockOffset, as: UInt64.self)
             bytes.storeBytes(of: stamp.origin.littleEndian, toByteOffset: Input.originOffset, as: UInt32.self)
             bytes.storeBytes(of: hash.littleEndian, toByteOffset: Input.hashOffset, as: UInt32.self)
             bytes.storeBytes(of: isTombstone ? 1 : 0, toByteOffset: Input.kindOffset, as: UInt8.self)
@@ -58,9 +58,10 @@ package struct BucketDigest: Hashable, Sendable {
         }
     }
 
-    /// Returns the time unit of a stamp, which is `stamp.milliseconds / 65_536`.
+    /// Returns the time unit of a stamp.
     package static func unit(_ stamp: Stamp) -> UInt32 {
-        UInt32(truncatingIfNeeded: stamp.clock >> 32)
+        let millisecondsPerUnit: UInt64 = 65_536
+        return UInt32(truncatingIfNeeded: stamp.time.milliseconds / millisecondsPerUnit)
     }
 
     /// Returns the digest advanced to a later time unit. Two digests must be at the same unit before they can be compared.

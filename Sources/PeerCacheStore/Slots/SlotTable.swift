@@ -17,7 +17,7 @@ struct SlotTable: ~Copyable {
     /// One bit for each slot, which is set if the store holds the slot.
     private let storedBits: UnsafeMutablePointer<UInt64>
     /// The two parts of each watermark's stamp. They are in separate arrays, so that they need no padding.
-    private let clocks: UnsafeMutablePointer<UInt64>
+    private let clocks: UnsafeMutablePointer<ClockReading>
     private let origins: UnsafeMutablePointer<UInt32>
 
     /// - Parameters:
@@ -29,13 +29,13 @@ struct SlotTable: ~Copyable {
         watermarkBits = watermarksPerSlot.trailingZeroBitCount
         let watermarkCount = slots.count * watermarksPerSlot
         let wordCount = slots.count / Self.slotsPerWord
-        clocks = table.bindMemory(to: UInt64.self, capacity: watermarkCount)
+        clocks = table.bindMemory(to: ClockReading.self, capacity: watermarkCount)
         storedBits = UnsafeMutableRawPointer(clocks + watermarkCount).bindMemory(to: UInt64.self, capacity: wordCount)
         origins = UnsafeMutableRawPointer(storedBits + wordCount).bindMemory(to: UInt32.self, capacity: watermarkCount)
     }
 
     static func tableBytes(slots: Int, watermarksPerSlot: Int) -> Int {
-        let stampBytes = MemoryLayout<UInt64>.size + MemoryLayout<UInt32>.size
+        let stampBytes = MemoryLayout<ClockReading>.size + MemoryLayout<UInt32>.size
         let bitmapBytes = slots / UInt8.bitWidth
         return slots * watermarksPerSlot * stampBytes + bitmapBytes
     }
@@ -78,7 +78,7 @@ struct SlotTable: ~Copyable {
         let word = word(of: slot)
         storedBits[word] = storedBits[word] & ~mask(of: slot)
         for position in firstWatermark(of: slot)..<firstWatermark(of: slot + 1) {
-            clocks[position] = 0
+            clocks[position] = .zero
             origins[position] = 0
         }
     }
@@ -116,7 +116,7 @@ struct SlotTable: ~Copyable {
         var position = firstWatermark(of: slot)
         let end = firstWatermark(of: slot + 1)
         // Use a plain loop, because callers check all 16,384 slots, and a closure would take seconds in a debug build.
-        while position < end, clocks[position] == 0, origins[position] == 0 {
+        while position < end, clocks[position] == .zero, origins[position] == 0 {
             position += 1
         }
         return position == end

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+package import PeerCacheCore
 
 /// Implements tag removal. These methods keep the ``TagRemovalLog`` within the memory limit, and drop the values whose tags were removed.
 extension ByteStore {
@@ -18,7 +18,7 @@ extension ByteStore {
     /// method first finishes the sweep on the calling thread.
     package func removeTags(_ records: some Sequence<TagRemovalRecord>, in cache: CacheIndex) {
         let log = tagLog
-        for record in records where record.clock > 0 {
+        for record in records where record.clock > .zero {
             // If the log is full, this loop sweeps the store in steps. It releases the lock between steps, so that other removals can still
             // update existing records.
             var isInserted = false
@@ -35,7 +35,7 @@ extension ByteStore {
 
     /// Drops a cache's tagged values that were written at or before `clock`, in O(entries in the store). This is the fallback when this
     /// peer has missed some tag removals, and the other peers no longer have the records of those removals.
-    package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
+    package func removeAllTaggedValues(in cache: CacheIndex, through clock: ClockReading) {
         if tagLog.hasDroppedAll(in: cache, through: clock) {
             return
         }

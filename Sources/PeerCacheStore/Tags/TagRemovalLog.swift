@@ -1,12 +1,12 @@
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import Synchronization
 
 /// Records that a tag was removed. The removal applies to all values with this tag that were stamped at or before `clock`.
 package struct TagRemovalRecord: Hashable, Sendable {
     package var tag: HashedTag
-    package var clock: UInt64
+    package var clock: ClockReading
 
-    package init(tag: HashedTag, clock: UInt64) {
+    package init(tag: HashedTag, clock: ClockReading) {
         self.tag = tag
         self.clock = clock
     }
@@ -41,11 +41,11 @@ package final class TagRemovalLog: Sendable {
 
     private struct CacheClocks {
         /// The highest clock of any record.
-        var latest: UInt64 = 0
+        var latest = ClockReading.zero
         /// The highest clock of a record that has been discarded.
-        var discarded: UInt64 = 0
+        var discarded = ClockReading.zero
         /// The store has dropped all tagged values that were written at or before this clock reading.
-        var dropped: UInt64 = 0
+        var dropped = ClockReading.zero
     }
 
     private struct State {
@@ -75,7 +75,7 @@ package final class TagRemovalLog: Sendable {
     package var version: Version { Version(rawValue: published.load(ordering: .acquiring)) }
 
     /// Whether the log records that one of `tags` was removed at or after `clock`, which is the clock of a value's stamp.
-    package func isRemoved(_ tags: ValueTags, in cache: CacheIndex, clock: UInt64) -> Bool {
+    package func isRemoved(_ tags: ValueTags, in cache: CacheIndex, clock: ClockReading) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock) }
     }
 
@@ -83,11 +83,11 @@ package final class TagRemovalLog: Sendable {
     ///
     /// This returns `true` if the log has discarded any of the cache's records from after the load began. Such a record may have matched
     /// one of the tags. Its sweep cannot have dropped the value, because the value was not stored yet.
-    package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: UInt64) -> Bool {
+    package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: ClockReading) -> Bool {
         tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock, assumeDiscardedMatch: true) }
     }
 
-    func isRemoved(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64, assumeDiscardedMatch: Bool = false) -> Bool {
+    func isRemoved(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: ClockReading, assumeDiscardedMatch: Bool = false) -> Bool {
         guard !tags.isEmpty, !version.isInitial else { return false }
         return state.withLock { state in
             guard let clocks = state.caches[cache], clock <= clocks.latest else { return false }
@@ -105,7 +105,7 @@ package final class TagRemovalLog: Sendable {
 
     /// Whether a record in the previous generation removes a value that has these tags and was written at `clock`. Such a value must not be
     /// stored, because the sweep for that generation may already have passed the value's key.
-    func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
+    func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: ClockReading) -> Bool {
         guard version.rotations > 0 else { return false }
         return state.withLock { state in
             ValueTags.contains(tags) { tag in state.previous.removes(tag, in: cache, clock: clock) }
@@ -117,19 +117,19 @@ package final class TagRemovalLog: Sendable {
         version.rotations &- earlier.rotations < Self.generations
     }
 
-    /// The clock of the latest removal in a cache, or 0 if there was none.
-    package func latestClock(in cache: CacheIndex) -> UInt64 {
-        guard !version.isInitial else { return 0 }
-        return state.withLock { $0.caches[cache]?.latest ?? 0 }
+    /// The clock of the latest removal in a cache, or zero if there was none.
+    package func latestClock(in cache: CacheIndex) -> ClockReading {
+        guard !version.isInitial else { return .zero }
+        return state.withLock { $0.caches[cache]?.latest ?? .zero }
     }
 
-    /// The highest clock among a cache's discarded removal records, or 0 if none was discarded.
-    package func discardedClock(in cache: CacheIndex) -> UInt64 {
-        state.withLock { $0.caches[cache]?.discarded ?? 0 }
+    /// The highest clock among a cache's discarded removal records, or zero if none was discarded.
+    package func discardedClock(in cache: CacheIndex) -> ClockReading {
+        state.withLock { $0.caches[cache]?.discarded ?? .zero }
     }
 
     /// Returns the records whose clock is at or above `since`, grouped by cache.
-    package func records(since: UInt64) -> [CacheIndex: [TagRemovalRecord]] {
+    package func records(since: ClockReading) -> [CacheIndex: [TagRemovalRecord]] {
         var records: [CacheIndex: [TagRemovalRecord]] = [:]
         let tables = state.withLock { [$0.previous, $0.current] }
         for table in tables {
@@ -160,7 +160,7 @@ package final class TagRemovalLog: Sendable {
             }
             let isInserted = state.current.insert(record, in: cache)
             guard isInserted else { return false }
-            let latest = state.caches[cache]?.latest ?? 0
+            let latest = state.caches[cache]?.latest ?? .zero
             state.caches[cache, default: CacheClocks()].latest = max(latest, record.clock)
             publish(&state)
             return true
@@ -176,13 +176,13 @@ package final class TagRemovalLog: Sendable {
 
     /// Discards the previous generation, which must have been swept. A new, empty generation takes over the discarded one's size.
     func rotate() {
-        var discarded: [CacheIndex: UInt64] = [:]
+        var discarded: [CacheIndex: ClockReading] = [:]
         let previous = state.withLock(\.previous)
         let next = TagRemovalTable(slotCount: previous.slotCount)
-        previous.forEach { cache, record in discarded[cache] = max(discarded[cache] ?? 0, record.clock) }
+        previous.forEach { cache, record in discarded[cache] = max(discarded[cache] ?? .zero, record.clock) }
         state.withLock { state in
             for (cache, clock) in discarded {
-                let earlier = state.caches[cache]?.discarded ?? 0
+                let earlier = state.caches[cache]?.discarded ?? .zero
                 state.caches[cache, default: CacheClocks()].discarded = max(earlier, clock)
             }
             state.previous = state.current
@@ -193,14 +193,14 @@ package final class TagRemovalLog: Sendable {
     }
 
     /// Whether the store has already dropped all of a cache's tagged values that were written at or before `clock`.
-    func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool {
-        let dropped = state.withLock { $0.caches[cache]?.dropped ?? 0 }
+    func hasDroppedAll(in cache: CacheIndex, through clock: ClockReading) -> Bool {
+        let dropped = state.withLock { $0.caches[cache]?.dropped ?? .zero }
         return dropped >= clock
     }
 
-    func recordDroppedAll(in cache: CacheIndex, through clock: UInt64) {
+    func recordDroppedAll(in cache: CacheIndex, through clock: ClockReading) {
         state.withLock { state in
-            let dropped = state.caches[cache]?.dropped ?? 0
+            let dropped = state.caches[cache]?.dropped ?? .zero
             state.caches[cache, default: CacheClocks()].dropped = max(dropped, clock)
         }
     }

@@ -1,3 +1,5 @@
+internal import PeerCacheCore
+
 /// One generation of a ``TagRemovalLog``. This hash table uses linear probing and has a fixed size, so its memory use is known exactly.
 ///
 /// The table is indexed by the lower half of a tag's hash, so that a lookup also finds truncated tags (``HashedTag/isTruncated``).
@@ -5,10 +7,10 @@ struct TagRemovalTable: Sendable {
     private struct Slot {
         var tag = HashedTag(rawValue: 0)
         /// Zero marks an empty slot.
-        var clock: UInt64 = 0
+        var clock = ClockReading.zero
         var cache = CacheIndex(0)
 
-        var isEmpty: Bool { clock == 0 }
+        var isEmpty: Bool { clock == .zero }
     }
 
     static let slotBytes = MemoryLayout<Slot>.stride
@@ -30,7 +32,7 @@ struct TagRemovalTable: Sendable {
     }
 
     /// Whether a record in the table removes a value that has this tag and was written at `clock`.
-    func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {
+    func removes(_ tag: HashedTag, in cache: CacheIndex, clock: ClockReading) -> Bool {
         guard count > 0 else { return false }
         let index = probe(tag) { slot in
             slot.cache == cache && slot.clock >= clock && slot.tag.matches(tag)

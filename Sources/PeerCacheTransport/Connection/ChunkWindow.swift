@@ -1,4 +1,5 @@
 internal import DequeModule
+package import PeerCacheCore
 
 /// Limits the number of unacknowledged chunks on a `PeerConnection`. The connection's lock protects it. Small messages have to wait behind
 /// the chunks in the socket buffers, so the window should be no larger than is needed to saturate the link.
@@ -7,7 +8,7 @@ internal import DequeModule
 /// in a full window are close to the recent minimum. It shrinks by one chunk if a round trip exceeds that minimum by over 50 %.
 package struct ChunkWindow: Sendable {
     private struct SentChunk {
-        let sentAt: Int64
+        let sentAt: MonotonicTime
         let isFullSize: Bool
     }
 
@@ -20,11 +21,11 @@ package struct ChunkWindow: Sendable {
     package private(set) var size = 1
     /// The unacknowledged chunks, oldest first. Only full-size chunks are timed.
     private var sent = Deque<SentChunk>()
-    private var lastAcknowledgedAt = Int64.min
+    private var lastAcknowledgedAt = MonotonicTime.distantPast
     /// The shortest round trip of the last two periods.
-    private var minRoundTrip = Int64.max
+    private var minRoundTrip = TimeSpan.max
     /// The shortest round trip of the current period.
-    private var periodMinRoundTrip = Int64.max
+    private var periodMinRoundTrip = TimeSpan.max
     /// The number of chunks acknowledged in the current period.
     private var periodChunkCount = 0
     /// The number of consecutive chunks whose round trip was at most 25 % above the minimum.
@@ -35,23 +36,23 @@ package struct ChunkWindow: Sendable {
     package var isOpen: Bool { sent.count < size }
 
     /// The time at which the sender started waiting for an acknowledgement. `nil` if the window has room for another chunk.
-    package var waitingSince: Int64? {
+    package var waitingSince: MonotonicTime? {
         guard !isOpen, let oldest = sent.first else { return nil }
         return max(oldest.sentAt, lastAcknowledgedAt)
     }
 
-    package mutating func sent(at nanoseconds: Int64, isFullSize: Bool = true) {
-        sent.append(SentChunk(sentAt: nanoseconds, isFullSize: isFullSize))
+    package mutating func sent(at now: MonotonicTime, isFullSize: Bool = true) {
+        sent.append(SentChunk(sentAt: now, isFullSize: isFullSize))
     }
 
     /// Records that the peer acknowledged `count` chunks. The count is clamped to the number that are outstanding.
-    package mutating func acknowledged(_ count: Int, at nanoseconds: Int64) {
+    package mutating func acknowledged(_ count: Int, at now: MonotonicTime) {
         let wasFull = !isOpen
         for _ in 0..<min(max(0, count), sent.count) {
             guard let chunk = sent.popFirst() else { return }
-            lastAcknowledgedAt = nanoseconds
+            lastAcknowledgedAt = now
             if chunk.isFullSize {
-                recordRoundTrip(max(1, nanoseconds &- chunk.sentAt), wasFull: wasFull)
+                recordRoundTrip(max(.nanoseconds(1), now - chunk.sentAt), wasFull: wasFull)
             }
         }
     }
@@ -65,7 +66,7 @@ package struct ChunkWindow: Sendable {
         fastChunkCount = 0
     }
 
-    private mutating func recordRoundTrip(_ time: Int64, wasFull: Bool) {
+    private mutating func recordRoundTrip(_ time: TimeSpan, wasFull: Bool) {
         periodChunkCount += 1
         minRoundTrip = min(minRoundTrip, time)
         periodMinRoundTrip = min(periodMinRoundTrip, time)
@@ -73,7 +74,7 @@ package struct ChunkWindow: Sendable {
             startPeriod()
         }
 
-        let queueingDelay = max(0, time - minRoundTrip)
+        let queueingDelay = max(.zero, time - minRoundTrip)
         if queueingDelay > minRoundTrip / 2 {
             // Do not shrink the window below two chunks, so that one can be in transit while the other is being acknowledged.
             if size > 2 {

@@ -19,8 +19,6 @@ final class HandshakeAdmission: Sendable {
     /// applies only while more than half of `agreementsPerSecond`, the budget for all addresses, is used up.
     static let agreementsPerHostMax = 50
 
-    private static let nanosecondsPerSecond: Int64 = 1_000_000_000
-
     private struct Pending {
         let id: ConnectionID
         let host: String
@@ -34,10 +32,10 @@ final class HandshakeAdmission: Sendable {
         var pending: [Pending] = []
         /// The token bucket that limits the rate of key agreements.
         var tokens = Double(HandshakeAdmission.agreementsPerSecond)
-        var refilledNanoseconds: Int64 = 0
+        var refilledAt = MonotonicTime.zero
         /// The number of key agreements per address in the current one-second window.
         var agreementsByHost: [String: Int] = [:]
-        var countedSinceNanoseconds: Int64 = 0
+        var countedSince = MonotonicTime.zero
 
         /// Returns the pending handshake that must be closed to make room for one from `host`, or `nil` if there is room.
         func indexToDisplace(for host: String) -> Int? {
@@ -82,16 +80,16 @@ final class HandshakeAdmission: Sendable {
     }
 
     /// Takes a token from the bucket that rate-limits key agreements. Returns `false` if none is available for this host.
-    func allowsKeyAgreement(with host: String, nowNanoseconds: Int64) -> Bool {
+    func allowsKeyAgreement(with host: String, now: MonotonicTime) -> Bool {
         state.withLock { state in
             let capacity = Double(Self.agreementsPerSecond)
-            let elapsedSeconds = Double(nowNanoseconds - state.refilledNanoseconds) / Double(Self.nanosecondsPerSecond)
+            let elapsedSeconds = (now - state.refilledAt).seconds
             state.tokens = min(capacity, state.tokens + max(0, elapsedSeconds) * capacity)
-            state.refilledNanoseconds = nowNanoseconds
+            state.refilledAt = now
 
-            if nowNanoseconds - state.countedSinceNanoseconds >= Self.nanosecondsPerSecond {
+            if now - state.countedSince >= .seconds(1) {
                 state.agreementsByHost.removeAll(keepingCapacity: true)
-                state.countedSinceNanoseconds = nowNanoseconds
+                state.countedSince = now
             }
 
             let count = state.agreementsByHost[host, default: 0]

@@ -1,4 +1,5 @@
 internal import DequeModule
+internal import PeerCacheCore
 
 /// The memory budget for large values. It tracks the bytes in use and the senders that are waiting for a reservation.
 struct LargeValueBudget {
@@ -29,7 +30,7 @@ struct LargeValueBudget {
     }
 
     /// Removes and returns expired reservations. If abandoned reservations exceed `abandonedBytesMax`, the oldest are removed too.
-    mutating func removeExpired(nowNanoseconds: Int64, abandonedBytesMax: Int) -> [PendingReservation] {
+    mutating func removeExpired(now: MonotonicTime, abandonedBytesMax: Int) -> [PendingReservation] {
         var expired: [PendingReservation] = []
         var kept = Deque<PendingReservation>()
         var abandonedBytes = 0
@@ -39,7 +40,7 @@ struct LargeValueBudget {
                 abandonedBytes += reservation.bytes
             }
             let isDisplaced = wasAbandoned && abandonedBytes > abandonedBytesMax
-            if reservation.deadlineNanoseconds <= nowNanoseconds || isDisplaced {
+            if reservation.deadline <= now || isDisplaced {
                 expired.append(reservation)
             } else {
                 kept.prepend(reservation)
@@ -58,7 +59,7 @@ struct PendingReservation {
     let isRetainedByQueue: Bool
     /// Returns whether the caller has stopped waiting. `nil` if the caller never abandons the value. Called under the lock.
     var isAbandoned: (@Sendable () -> Bool)?
-    let deadlineNanoseconds: Int64
+    let deadline: MonotonicTime
     /// Called with `nil` when the memory is reserved, or with the reason why it will not be.
     let completion: @Sendable (PeerCallError?) -> Void
 }

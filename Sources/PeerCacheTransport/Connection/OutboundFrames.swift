@@ -1,5 +1,6 @@
 internal import DequeModule
 package import NIOCore
+package import PeerCacheCore
 package import PeerCacheMembership
 package import PeerCacheProtocol
 
@@ -95,25 +96,25 @@ package struct OutboundFrames {
         WireEncoder.chunk(id: id, isResponse: isResponse, bytes: chunk) { appendItem(count: $0, writingWith: $1) }
     }
 
-    /// Removes and returns all frames. See ``takeBlock(hlc:)``.
-    package mutating func take(hlc: UInt64) -> ByteBuffer {
-        var all = takeBlock(hlc: hlc)
+    /// Removes and returns all frames. See ``takeBlock(reading:)``.
+    package mutating func take(reading: ClockReading) -> ByteBuffer {
+        var all = takeBlock(reading: reading)
         while !isEmpty {
-            all.writeImmutableBuffer(takeBlock(hlc: hlc))
+            all.writeImmutableBuffer(takeBlock(reading: reading))
         }
         return all
     }
 
-    /// Removes and returns the oldest frames, up to about ``blockBytes``, and writes the clock reading `hlc` into their headers. The
+    /// Removes and returns the oldest frames, up to about ``blockBytes``, and writes the clock reading into their headers. The
     /// headers are written last, so that a frame's clock reading is never older than the stamps in that frame.
-    mutating func takeBlock(hlc: UInt64) -> ByteBuffer {
+    mutating func takeBlock(reading: ClockReading) -> ByteBuffer {
         if var block = fullBlocks.popFirst() {
             fullBytes -= block.buffer.readableBytes
-            Self.writeHeaders(into: &block.buffer, frameStarts: block.frameStarts, hlc: hlc)
+            Self.writeHeaders(into: &block.buffer, frameStarts: block.frameStarts, reading: reading)
             return block.buffer
         }
         // Avoid a copy, because every small request takes this path.
-        Self.writeHeaders(into: &buffer, frameStarts: frameStarts, hlc: hlc)
+        Self.writeHeaders(into: &buffer, frameStarts: frameStarts, reading: reading)
         let taken = buffer
         // Leave room for the authentication tag of an encrypted frame.
         capacityHint = max(Self.capacityMin, min(taken.readableBytes + AESGCM.tagBytes, WireLimits.frameBytesTarget))
@@ -129,12 +130,12 @@ package struct OutboundFrames {
         }
     }
 
-    private static func writeHeaders(into buffer: inout ByteBuffer, frameStarts: [Int], hlc: UInt64) {
+    private static func writeHeaders(into buffer: inout ByteBuffer, frameStarts: [Int], reading: ClockReading) {
         for (index, start) in frameStarts.enumerated() {
             let end = index + 1 < frameStarts.count ? frameStarts[index + 1] : buffer.writerIndex
             buffer.withVeryUnsafeMutableBytes { bytes in
                 guard let base = bytes.baseAddress else { return }
-                WireEncoder.writeHeader(into: base + start, frameBytes: end - start, hlc: hlc)
+                WireEncoder.writeHeader(into: base + start, frameBytes: end - start, reading: reading)
             }
         }
     }

@@ -13,7 +13,7 @@ extension PeerChannelHandler {
     }
 
     /// The interval between checks for timeouts.
-    private static let sweepIntervalNanoseconds: UInt64 = 100_000_000
+    private static let sweepInterval = TimeAmount.milliseconds(100)
 
     /// Consumes the handshake's bytes. If the handshake finishes, `bytes` contains whatever followed it.
     func processHandshake(_ bytes: inout ByteBuffer, _ context: ChannelHandlerContext) {
@@ -132,7 +132,7 @@ extension PeerChannelHandler {
     }
 
     private func seal(_ frames: inout OutboundFrames, with sealer: FrameSealer?) -> ByteBuffer {
-        let plaintext = frames.take(hlc: transport.clock.reading())
+        let plaintext = frames.take(reading: transport.clock.reading())
         return sealer.number(plaintext).sealed()
     }
 
@@ -226,9 +226,8 @@ extension PeerChannelHandler {
 
     /// Compares the two peers' clocks. If they are too far apart, this closes the connection and returns `false`.
     private func checkClock(of hello: WireHello, _ context: ChannelHandlerContext) -> Bool {
-        let delayNanoseconds = max(0, ClusterClock.monotonicNanoseconds - connectedAt)
-        let delayMilliseconds = UInt64(delayNanoseconds / 1_000_000)
-        switch transport.compareClock(hello, reading: helloReading, delay: delayMilliseconds) {
+        let delay = max(.zero, ClusterClock.monotonicNow - connectedAt)
+        switch transport.compareClock(hello, reading: helloReading, delay: delay) {
         case .accepted:
             return true
         case .mustRestart:
@@ -270,14 +269,14 @@ extension PeerChannelHandler {
 
     /// Schedules the next check for timeouts. All connections check at the same 100 ms boundaries, so that an idle peer wakes less often.
     private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
-        let period = Self.sweepIntervalNanoseconds
+        let period = UInt64(Self.sweepInterval.nanoseconds)
         let elapsedPeriods = eventLoop.now.uptimeNanoseconds / period
         let next = NIODeadline.uptimeNanoseconds((elapsedPeriods + 1) * period)
         let handler = NIOLoopBound(self, eventLoop: eventLoop)
         sweepTimer = eventLoop.scheduleTask(deadline: next) {
-            let now = ClusterClock.monotonicNanoseconds
-            connection.sweep(nowNanoseconds: now)
-            handler.value.assembly.expire(nowNanoseconds: now)
+            let now = ClusterClock.monotonicNow
+            connection.sweep(now: now)
+            handler.value.assembly.expire(now: now)
             if case .open = handler.value.phase {
                 handler.value.scheduleSweep(of: connection, eventLoop)
             }

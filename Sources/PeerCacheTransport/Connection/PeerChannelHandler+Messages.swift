@@ -91,7 +91,7 @@ extension PeerChannelHandler {
             id: request.id,
             header: .request(StoredRequest(request)),
             bytes: request.chunkedBytes,
-            nowNanoseconds: ClusterClock.monotonicNanoseconds
+            now: ClusterClock.monotonicNow
         )
         if !isAccepted {
             reject(request.id, with: .overloaded, on: connection)
@@ -111,7 +111,7 @@ extension PeerChannelHandler {
             id: wire.id,
             header: .response(StoredResponse(wire)),
             bytes: wire.chunkedBytes,
-            nowNanoseconds: ClusterClock.monotonicNanoseconds
+            now: ClusterClock.monotonicNow
         )
         if !isAccepted {
             connection.discardResponse(to: wire.id)

@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 
@@ -31,7 +32,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Why the connection is ending, for the membership protocol. It is `nil` until a reason is known.
     var outcome: Outcome?
     var handshakeTimer: Scheduled<Void>?
-    var connectedAt: Int64 = 0
+    var connectedAt = MonotonicTime.zero
     private let deadline: NIODeadline
     /// Whether the remote peer is closing this connection as a duplicate.
     var isDuplicate = false
@@ -40,8 +41,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     var sweepTimer: Scheduled<Void>?
     /// Whether a goodbye has been sent. Inbound data is ignored from then on.
     var isClosing = false
-    /// The clock reading of the hello frame, or 0 if it has none.
-    var helloReading: UInt64 = 0
+    /// The clock reading of the hello frame, or zero if it has none.
+    var helloReading = ClockReading.zero
 
     /// - Parameter deadline: The deadline for the handshake. If `handshakeTimeout` expires earlier, it applies instead.
     init(id: ConnectionID, transport: PeerTransport, phase: Phase, deadline: NIODeadline = .distantFuture) {
@@ -62,7 +63,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     func channelActive(context: ChannelHandlerContext) {
         let channel = context.channel
-        connectedAt = ClusterClock.monotonicNanoseconds
+        connectedAt = ClusterClock.monotonicNow
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
         let handshakeDeadline = min(deadline, context.eventLoop.now + Self.handshakeTimeout)
         handshakeTimer = context.eventLoop.scheduleTask(deadline: handshakeDeadline) {
@@ -235,7 +236,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     /// Merges a frame's clock reading. Returns `false` and ignores the reading if it is too far ahead.
-    private func mergeClock(_ reading: UInt64) -> Bool {
+    private func mergeClock(_ reading: ClockReading) -> Bool {
         guard case .open = phase else {
             helloReading = reading
             return true

@@ -1,5 +1,5 @@
 package import NIOCore
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import PeerCacheProtocol
 internal import Synchronization
 
@@ -17,8 +17,8 @@ extension PeerConnection {
 
     /// Describes how a request is queued and when it times out. The parameters of `call` explain the fields.
     private struct CallOptions {
-        var sentNanoseconds: Int64
-        var deadlineNanoseconds: Int64
+        var sentAt: MonotonicTime
+        var deadline: MonotonicTime
         var large: ByteBuffer?
         var mustSend = false
         var failsFastIfUnresponsive = false
@@ -28,8 +28,7 @@ extension PeerConnection {
 
     /// Sends a request and waits for its response.
     /// - Parameters:
-    ///   - nowNanoseconds: The current monotonic time.
-    ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
+    ///   - deadline: The deadline, which is checked every 100 ms.
     ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. The call waits
     ///     for enough memory to send the value, but not beyond the deadline.
     ///   - cancellation: What happens if the calling task is cancelled. A large value that is still waiting for memory is never sent.
@@ -37,23 +36,23 @@ extension PeerConnection {
     ///     abandoned values total more than ``ConnectionLimits/largeBytesMax``, the oldest fail with `overloaded`.
     ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive. Set this if another peer can serve
     ///     the request. If this is `false`, the request waits for ``ConnectionLimits/unresponsiveTimeout`` before it fails.
-    ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this many nanoseconds.
+    ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this long.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
-        nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds,
-        deadlineNanoseconds: Int64,
+        now: MonotonicTime = ClusterClock.monotonicNow,
+        deadline: MonotonicTime,
         large: ByteBuffer? = nil,
         cancellation: CancellationPolicy = .abort,
         isAbandoned: (@Sendable () -> Bool)? = nil,
         failsFastIfUnresponsive: Bool = false,
-        silenceLimit: Int64? = nil,
+        silenceLimit: TimeSpan? = nil,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) async -> Response {
         if Task.isCancelled, cancellation == .abort {
             return .unanswered(.cancelled)
         }
 
-        var options = CallOptions(sentNanoseconds: nowNanoseconds, deadlineNanoseconds: deadlineNanoseconds, large: large)
+        var options = CallOptions(sentAt: now, deadline: deadline, large: large)
         options.mustSend = cancellation == .sendAnyway
         options.failsFastIfUnresponsive = failsFastIfUnresponsive
         if let large {
@@ -62,15 +61,15 @@ extension PeerConnection {
                 for: large.readableBytes,
                 isRetainedByQueue: options.mustSend && isAbandoned == nil,
                 isAbandoned: isAbandoned,
-                deadlineNanoseconds: deadlineNanoseconds
+                deadline: deadline
             )
             if let refusal {
                 return .unanswered(refusal)
             }
-            options.sentNanoseconds = ClusterClock.monotonicNanoseconds
+            options.sentAt = ClusterClock.monotonicNow
         }
         if let silenceLimit {
-            options.silenceLimit = SilenceLimit(silenceLimit, from: options.sentNanoseconds)
+            options.silenceLimit = SilenceLimit(silenceLimit, from: options.sentAt)
         }
 
         // The request ID, or 0 until the request is registered. It is written and read under the lock.
@@ -98,14 +97,14 @@ extension PeerConnection {
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
     package func call(
-        nowNanoseconds: Int64,
-        deadlineNanoseconds: Int64,
+        now: MonotonicTime,
+        deadline: MonotonicTime,
         failsFastIfUnresponsive: Bool = false,
         ignoresRequestLimit: Bool = false,
         completion: @escaping @Sendable (Response) -> Void,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
-        var options = CallOptions(sentNanoseconds: nowNanoseconds, deadlineNanoseconds: deadlineNanoseconds)
+        var options = CallOptions(sentAt: now, deadline: deadline)
         options.failsFastIfUnresponsive = failsFastIfUnresponsive
         options.ignoresRequestLimit = ignoresRequestLimit
         send(for: .callback(completion), options, encode)
@@ -151,17 +150,17 @@ extension PeerConnection {
         if options.failsFastIfUnresponsive, state.isUnresponsive {
             return .timedOut
         }
-        if let silenceLimit = options.silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds {
+        if let silenceLimit = options.silenceLimit, silenceLimit.duration <= state.unansweredFor {
             return .timedOut
         }
         guard hasRoom(state) else { return .overloaded }
 
         // Backdate a request that fails fast, so that it times out as soon as the peer becomes unresponsive.
-        let sentNanoseconds = options.failsFastIfUnresponsive ? .min : options.sentNanoseconds
+        let sentAt = options.failsFastIfUnresponsive ? .distantPast : options.sentAt
         let id = state.table.insert(
             call,
-            sentNanoseconds: sentNanoseconds,
-            deadlineNanoseconds: options.deadlineNanoseconds,
+            sentAt: sentAt,
+            deadline: options.deadline,
             silenceLimit: options.silenceLimit,
             ignoresLimit: options.ignoresRequestLimit
         )

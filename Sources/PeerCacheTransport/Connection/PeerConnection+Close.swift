@@ -28,7 +28,7 @@ extension PeerConnection {
     }
 
     /// How long a duplicate connection waits for pending responses before it closes.
-    private static let drainNanoseconds: Int64 = 10_000_000_000
+    private static let drainTimeout = TimeSpan.seconds(10)
 
     /// Whether this connection was closed as a duplicate, with no message lost. Duplicates arise when two peers dial each other at once.
     /// Each side sends everything that it has queued before it closes the duplicate.
@@ -47,7 +47,7 @@ extension PeerConnection {
     }
 
     private func closeAfterDraining() {
-        let deadline = ClusterClock.monotonicNanoseconds &+ Self.drainNanoseconds
+        let deadline = ClusterClock.monotonicNow + Self.drainTimeout
         state.withLock { state in
             if state.closeState.deadline == nil {
                 state.closeState.deadline = deadline
@@ -60,7 +60,7 @@ extension PeerConnection {
         let waiters: Waiters? = state.withLock { state in
             guard !state.closeState.isFinal else { return nil }
             state.closeState.isFinal = true
-            state.closeState.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeTimeout.nanosecondsSaturating
+            state.closeState.deadline = ClusterClock.monotonicNow + TimeSpan(limits.goodbyeTimeout)
             state.closeState.hasSentGoodbye = true
             return Waiters(takingFrom: &state)
         }
@@ -83,7 +83,7 @@ extension PeerConnection {
     /// Continues a graceful close. Our goodbye is sent when nothing is pending any more. The channel is closed when both sides have said
     /// goodbye, or at the deadline. Must be called on the event loop.
     func advanceClose() {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         var shouldSendGoodbye = false
         var shouldClose = false
         state.withLock { state in
@@ -110,7 +110,7 @@ extension PeerConnection {
             guard !state.isClosed else { return nil }
             state.frames.append(goodbye)
             urgent = takeUrgent(&state)
-            return sealer.number(state.frames.take(hlc: clock.reading()))
+            return sealer.number(state.frames.take(reading: clock.reading()))
         }
         guard let remaining else { return nil }
 

@@ -87,7 +87,7 @@ extension PeerConnection {
             // `writabilityChanged` will resume the flush. Keep the flag set, so that senders do not wake the event loop meanwhile.
             state.isFlushScheduled = true
             if state.stalledSince == nil {
-                state.stalledSince = ClusterClock.monotonicNanoseconds
+                state.stalledSince = ClusterClock.monotonicNow
             }
             return round
         }
@@ -115,7 +115,7 @@ extension PeerConnection {
     /// Removes and numbers the oldest frames. This reads the clock under the lock, so that the clock reading in a frame's header is never
     /// older than a stamp in that frame.
     private func takeBlock(_ state: inout State) -> NumberedFrames {
-        sealer.number(state.frames.takeBlock(hlc: clock.reading()))
+        sealer.number(state.frames.takeBlock(reading: clock.reading()))
     }
 
     /// Writes both buffers to the channel with a single flush.
@@ -145,7 +145,7 @@ extension PeerConnection {
         }
         state.chunksToAcknowledge = 0
         state.gossip.move(to: &frames)
-        var urgent = sealer.number(frames.take(hlc: clock.reading()))
+        var urgent = sealer.number(frames.take(reading: clock.reading()))
         urgent.prefix = state.partialWrite.take()
         return urgent
     }

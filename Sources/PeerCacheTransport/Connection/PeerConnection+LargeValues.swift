@@ -25,7 +25,7 @@ extension PeerConnection {
         for bytes: Int,
         isRetainedByQueue: Bool,
         isAbandoned: (@Sendable () -> Bool)?,
-        deadlineNanoseconds: Int64
+        deadline: MonotonicTime
     ) async -> PeerCallError? {
         let reservationID = state.withLock { state in
             state.lastTransferID &+= 1
@@ -38,7 +38,7 @@ extension PeerConnection {
                     bytes: bytes,
                     isRetainedByQueue: isRetainedByQueue,
                     isAbandoned: isAbandoned,
-                    deadlineNanoseconds: deadlineNanoseconds,
+                    deadline: deadline,
                     completion: { refusal in continuation.resume(returning: refusal) }
                 )
                 enqueueReservation(reservation)
@@ -59,7 +59,7 @@ extension PeerConnection {
             id: .response(id),
             bytes: bytes,
             isRetainedByQueue: isRetainedByQueue,
-            deadlineNanoseconds: .max
+            deadline: .distantFuture
         ) { refusal in
             if refusal == nil {
                 body()
@@ -174,7 +174,7 @@ extension PeerConnection.State {
 
         let count = min(largeValues[index].unsent.readableBytes, WireLimits.chunkBytes)
         if let chunk = largeValues[index].unsent.readSlice(length: count) {
-            window.sent(at: ClusterClock.monotonicNanoseconds, isFullSize: count == WireLimits.chunkBytes)
+            window.sent(at: ClusterClock.monotonicNow, isFullSize: count == WireLimits.chunkBytes)
             chunk.withUnsafeReadableBytes { frames.append(chunk: $0, id: id, isResponse: isResponse) }
         }
 

@@ -1,5 +1,6 @@
 internal import DequeModule
 internal import NIOCore
+internal import PeerCacheCore
 
 extension PeerConnection {
     /// The mutable state of a connection, which senders and the event loop share under one lock.
@@ -25,17 +26,17 @@ extension PeerConnection {
         /// `true` between ``PeerConnection/readStarted()`` and ``PeerConnection/readEnded()``.
         var isReading = false
         var isClosed = false
-        /// The monotonic time since which the channel has been unwritable, or `nil` if it is writable.
-        var stalledSince: Int64?
+        /// The time since which the channel has been unwritable, or `nil` if it is writable.
+        var stalledSince: MonotonicTime?
         /// Whether this side closed the connection because the peer was not reading.
         var hasTimedOut = false
-        var lastReceivedNanoseconds: Int64
-        var lastProbeNanoseconds: Int64 = .min
+        var lastReceivedAt: MonotonicTime
+        var lastProbeAt = MonotonicTime.distantPast
         /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop reads all pending input before it sets this flag.
         /// Otherwise a pause of this process would make the peer look unresponsive.
         var isUnresponsive = false
         /// The age of the unanswered liveness probe at the last check. New requests with a shorter ``SilenceLimit`` fail at once.
-        var unansweredNanoseconds: Int64 = 0
+        var unansweredFor = TimeSpan.zero
         /// The number of received gossip messages that have not been handled yet. `gossipQueuedPeak` is its highest value so far.
         var gossipQueued = 0
         var gossipQueuedPeak = 0
@@ -45,8 +46,8 @@ extension PeerConnection {
 
         /// The unanswered liveness probe, if there is one.
         var silence: SilenceLimit.Silence? {
-            guard lastProbeNanoseconds > lastReceivedNanoseconds else { return nil }
-            return SilenceLimit.Silence(lastReceived: lastReceivedNanoseconds, probedAt: lastProbeNanoseconds)
+            guard lastProbeAt > lastReceivedAt else { return nil }
+            return SilenceLimit.Silence(lastReceived: lastReceivedAt, probedAt: lastProbeAt)
         }
 
         var acceptsRequests: Bool { !isClosed && closeState.deadline == nil }
@@ -76,7 +77,7 @@ extension PeerConnection {
 
     /// The progress of a graceful close. The connection first rejects new requests, then exchanges goodbyes, and then closes.
     struct CloseState {
-        var deadline: Int64?
+        var deadline: MonotonicTime?
         var hasSentGoodbye = false
         var hasReceivedGoodbye = false
         /// Whether to close without waiting for pending responses. This is true for every goodbye except `duplicate`.

@@ -8,7 +8,7 @@ internal import PeerCacheProtocol
 /// fifths to answer.
 extension PeerConnection {
     /// Fails requests that have timed out, and closes the connection if it is making no progress.
-    func sweep(nowNanoseconds now: Int64) {
+    func sweep(now: MonotonicTime) {
         var expiredCalls: [PendingCall] = []
         var expiredReservations: [PendingReservation] = []
         var isStuck = false
@@ -17,7 +17,7 @@ extension PeerConnection {
             updateResponsiveness(&state, now: now)
             expiredCalls = cancelExpiredCalls(&state, now: now)
             isStuck = hasExceededWriteTimeout(state, now: now)
-            expiredReservations = state.budget.removeExpired(nowNanoseconds: now, abandonedBytesMax: limits.largeBytesMax)
+            expiredReservations = state.budget.removeExpired(now: now, abandonedBytesMax: limits.largeBytesMax)
             if needsLivenessProbe(state, now: now) {
                 queueLivenessProbe(&state, now: now)
                 hasQueuedProbe = true
@@ -42,22 +42,22 @@ extension PeerConnection {
         advanceClose()
     }
 
-    private var unresponsiveNanoseconds: Int64 { limits.unresponsiveTimeout.nanosecondsSaturating }
+    private var unresponsiveTimeout: TimeSpan { TimeSpan(limits.unresponsiveTimeout) }
 
-    private func updateResponsiveness(_ state: inout State, now: Int64) {
+    private func updateResponsiveness(_ state: inout State, now: MonotonicTime) {
         if let silence = state.silence {
-            state.unansweredNanoseconds = now - silence.probedAt
+            state.unansweredFor = now - silence.probedAt
         } else {
-            state.unansweredNanoseconds = 0
+            state.unansweredFor = .zero
         }
-        let isProbeOverdue = state.unansweredNanoseconds > unresponsiveNanoseconds * 3 / 5
-        state.isUnresponsive = isProbeOverdue && now - state.lastReceivedNanoseconds > unresponsiveNanoseconds
+        let isProbeOverdue = state.unansweredFor > unresponsiveTimeout * 3 / 5
+        state.isUnresponsive = isProbeOverdue && now - state.lastReceivedAt > unresponsiveTimeout
     }
 
     /// Removes the calls that have timed out, and tells the peer that their responses are no longer needed.
-    private func cancelExpiredCalls(_ state: inout State, now: Int64) -> [PendingCall] {
-        let sentBefore = state.isUnresponsive ? now - unresponsiveNanoseconds : .min
-        let expired = state.table.takeExpired(nowNanoseconds: now, sentBefore: sentBefore, silence: state.silence)
+    private func cancelExpiredCalls(_ state: inout State, now: MonotonicTime) -> [PendingCall] {
+        let sentBefore = state.isUnresponsive ? now - unresponsiveTimeout : .distantPast
+        let expired = state.table.takeExpired(now: now, sentBefore: sentBefore, silence: state.silence)
         for request in expired {
             state.frames.append(cancel: request.id)
             state.stopSending(request.id, isResponse: false)
@@ -66,29 +66,29 @@ extension PeerConnection {
     }
 
     /// Returns whether the socket has been unwritable, or a large value has waited for an acknowledgement, for too long.
-    private func hasExceededWriteTimeout(_ state: borrowing State, now: Int64) -> Bool {
+    private func hasExceededWriteTimeout(_ state: borrowing State, now: MonotonicTime) -> Bool {
         var waitingSince = state.stalledSince
         if waitingSince == nil, !state.largeValues.isEmpty {
             waitingSince = state.window.waitingSince
         }
         guard let waitingSince else { return false }
-        return now - waitingSince > limits.writeTimeout.nanosecondsSaturating
+        return now - waitingSince > TimeSpan(limits.writeTimeout)
     }
 
     /// Returns whether requests are waiting for a peer that has gone silent. An unanswered probe is not repeated, because TCP is reliable.
-    private func needsLivenessProbe(_ state: borrowing State, now: Int64) -> Bool {
+    private func needsLivenessProbe(_ state: borrowing State, now: MonotonicTime) -> Bool {
         guard state.table.count > 0, state.silence == nil else { return false }
-        let idleCutoff = now - unresponsiveNanoseconds * 2 / 5
-        if state.lastReceivedNanoseconds < idleCutoff {
+        let idleCutoff = now - unresponsiveTimeout * 2 / 5
+        if state.lastReceivedAt < idleCutoff {
             return true
         }
-        return state.table.needsProbe(lastReceived: state.lastReceivedNanoseconds, now: now)
+        return state.table.needsProbe(lastReceived: state.lastReceivedAt, now: now)
     }
 
     /// Queues a cheap `readClock` request to check that a silent peer is alive. We cannot rely on gossip for this, because most connections
     /// in a large cluster rarely carry gossip. The response needs no handling, because any inbound frame counts as a sign of life.
-    private func queueLivenessProbe(_ state: inout State, now: Int64) {
-        state.lastProbeNanoseconds = now
+    private func queueLivenessProbe(_ state: inout State, now: MonotonicTime) {
+        state.lastProbeAt = now
         var probe = WireRequest(kind: .readClock, cache: .empty)
         probe.id = state.makeUntrackedRequestID()
         state.frames.append(probe)

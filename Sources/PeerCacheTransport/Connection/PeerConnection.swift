@@ -47,7 +47,7 @@ package final class PeerConnection: Sendable {
                 frames: OutboundFrames(),
                 table: RequestTable(countMax: limits.requestsMax),
                 directSocket: direct,
-                lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds
+                lastReceivedAt: ClusterClock.monotonicNow
             )
         )
     }
@@ -158,18 +158,18 @@ package final class PeerConnection: Sendable {
 
     /// Records that bytes arrived. Output is batched from now until ``readEnded()``, which flushes it. Must be called on the event loop.
     func readStarted() {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         state.withLock { state in
-            state.lastReceivedNanoseconds = now
+            state.lastReceivedAt = now
             state.isUnresponsive = false
-            state.unansweredNanoseconds = 0
+            state.unansweredFor = .zero
             state.isReading = true
             state.responsesRead = 0
             state.isFlushScheduled = true
         }
     }
 
-    package var lastReceivedNanoseconds: Int64 { state.withLock { $0.lastReceivedNanoseconds } }
+    package var lastReceivedAt: MonotonicTime { state.withLock { $0.lastReceivedAt } }
 
     /// Must be called on the event loop.
     func readEnded() {
@@ -184,7 +184,7 @@ package final class PeerConnection: Sendable {
 
     /// Must be called on the event loop.
     func chunksAcknowledged(_ count: Int) {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         state.withLock { $0.window.acknowledged(count, at: now) }
     }
 

@@ -1,3 +1,5 @@
+package import PeerCacheCore
+
 /// Tracks the requests in flight on a `PeerConnection`, each with its deadline and its waiter. The connection's lock protects the table.
 ///
 /// A request ID consists of a table index and a generation. The generation changes each time the index is reused, so a late response cannot
@@ -11,12 +13,12 @@ package struct RequestTable<Waiter> {
 
     private struct Entry {
         var generation: UInt32
-        var sentNanoseconds: Int64
-        var deadlineNanoseconds: Int64
+        var sentAt: MonotonicTime
+        var deadline: MonotonicTime
         var silenceLimit: SilenceLimit?
         var state: State
 
-        func exceedsSilenceLimit(_ silence: SilenceLimit.Silence?, now: Int64) -> Bool {
+        func exceedsSilenceLimit(_ silence: SilenceLimit.Silence?, now: MonotonicTime) -> Bool {
             guard let silence, let silenceLimit else { return false }
             return silenceLimit.isExceeded(by: silence, now: now)
         }
@@ -36,8 +38,8 @@ package struct RequestTable<Waiter> {
     /// - Parameter ignoresLimit: Whether to exceed `countMax`. The caller must bound the number of such requests.
     package mutating func insert(
         _ waiter: Waiter,
-        sentNanoseconds: Int64,
-        deadlineNanoseconds: Int64,
+        sentAt: MonotonicTime,
+        deadline: MonotonicTime,
         silenceLimit: SilenceLimit? = nil,
         ignoresLimit: Bool = false
     ) -> UInt64? {
@@ -47,16 +49,16 @@ package struct RequestTable<Waiter> {
         if let freeIndex = firstFree, case .free(let next) = entries[freeIndex].state {
             index = freeIndex
             firstFree = next
-            entries[index].sentNanoseconds = sentNanoseconds
-            entries[index].deadlineNanoseconds = deadlineNanoseconds
+            entries[index].sentAt = sentAt
+            entries[index].deadline = deadline
             entries[index].silenceLimit = silenceLimit
             entries[index].state = .waiting(waiter)
         } else {
             entries.append(
                 Entry(
                     generation: 1,
-                    sentNanoseconds: sentNanoseconds,
-                    deadlineNanoseconds: deadlineNanoseconds,
+                    sentAt: sentAt,
+                    deadline: deadline,
                     silenceLimit: silenceLimit,
                     state: .waiting(waiter)
                 )
@@ -86,15 +88,15 @@ package struct RequestTable<Waiter> {
     /// Removes and returns the requests that are past their deadline or were sent before `sentBefore`. O(table).
     /// - Parameter silence: An unanswered liveness probe. If given, requests that have exceeded their ``SilenceLimit`` are removed too.
     package mutating func takeExpired(
-        nowNanoseconds: Int64,
-        sentBefore: Int64,
+        now: MonotonicTime,
+        sentBefore: MonotonicTime,
         silence: SilenceLimit.Silence? = nil
     ) -> [(id: UInt64, waiter: Waiter)] {
         guard count > 0 else { return [] }
         var expired: [(UInt64, Waiter)] = []
         for index in entries.indices {
-            let hasTimedOut = entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore
-            let isPeerSilent = entries[index].exceedsSilenceLimit(silence, now: nowNanoseconds)
+            let hasTimedOut = entries[index].deadline <= now || entries[index].sentAt < sentBefore
+            let isPeerSilent = entries[index].exceedsSilenceLimit(silence, now: now)
             if hasTimedOut || isPeerSilent, case .waiting(let waiter) = entries[index].state {
                 expired.append((Self.id(index: index, generation: entries[index].generation), waiter))
                 release(index)
@@ -104,7 +106,7 @@ package struct RequestTable<Waiter> {
     }
 
     /// Whether a probe is needed because the peer has been silent for a quarter of some request's ``SilenceLimit``. O(table).
-    package func needsProbe(lastReceived: Int64, now: Int64) -> Bool {
+    package func needsProbe(lastReceived: MonotonicTime, now: MonotonicTime) -> Bool {
         count > 0 && entries.contains { $0.silenceLimit?.needsProbe(lastReceived: lastReceived, now: now) == true }
     }
 

@@ -1,3 +1,4 @@
+package import PeerCacheCore
 internal import Synchronization
 
 /// Thread-safe traffic counters for the lifetime of one connection, used for metrics.
@@ -12,9 +13,9 @@ package final class TrafficCounters: Sendable {
     package var sentBytes: UInt64 { sent.load(ordering: .relaxed) }
     package var receivedBytes: UInt64 { received.load(ordering: .relaxed) }
 
-    package func recordCall(nanoseconds: Int64) {
+    package func recordCall(duration: TimeSpan) {
         callCount.wrappingAdd(1, ordering: .relaxed)
-        callTime.wrappingAdd(UInt64(max(0, nanoseconds)), ordering: .relaxed)
+        callTime.wrappingAdd(UInt64(clamping: duration.nanoseconds), ordering: .relaxed)
     }
 
     func add(sent bytes: Int) {

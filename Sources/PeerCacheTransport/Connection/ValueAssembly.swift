@@ -1,5 +1,5 @@
 package import NIOCore
-internal import PeerCacheCore
+package import PeerCacheCore
 package import PeerCacheProtocol
 
 /// Reassembles values that arrive in chunks. `PeerChannelHandler` owns it, and uses it only on the connection's event loop.
@@ -22,7 +22,7 @@ package struct ValueAssembly {
         let id: UInt64
         let header: Header
         let bytes: Int
-        let startedNanoseconds: Int64
+        let startedAt: MonotonicTime
         var value = ByteBuffer()
 
         var missingBytes: Int { bytes - value.readableBytes }
@@ -45,9 +45,9 @@ package struct ValueAssembly {
     }
 
     /// Starts assembling a value of `bytes` bytes. Returns `false` if the value is rejected, in which case its chunks are ignored.
-    package mutating func begin(id: UInt64, header: Header, bytes: UInt64, nowNanoseconds: Int64) -> Bool {
+    package mutating func begin(id: UInt64, header: Header, bytes: UInt64, now: MonotonicTime) -> Bool {
         guard let bytes = Int(exactly: bytes), bytes > 0, bytes <= limits.valueBytesMax else { return false }
-        let part = PartialValue(id: id, header: header, bytes: bytes, startedNanoseconds: nowNanoseconds)
+        let part = PartialValue(id: id, header: header, bytes: bytes, startedAt: now)
         guard index(id: id, isResponse: part.isResponse) == nil else { return false }
         guard bytes <= limits.assemblyBytesMax - byteCount else { return false }
         if !part.isResponse, partialValues.count(where: { !$0.isResponse }) >= limits.assembliesMax {
@@ -83,9 +83,9 @@ package struct ValueAssembly {
         remove { $0.isResponse && condition($0.id) }
     }
 
-    package mutating func expire(nowNanoseconds: Int64) {
-        let limit = limits.assemblyTimeout.nanosecondsSaturating
-        remove { nowNanoseconds - $0.startedNanoseconds > limit }
+    package mutating func expire(now: MonotonicTime) {
+        let limit = TimeSpan(limits.assemblyTimeout)
+        remove { now - $0.startedAt > limit }
     }
 
     private mutating func remove(where condition: (PartialValue) -> Bool) {

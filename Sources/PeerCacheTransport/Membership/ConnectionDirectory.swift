@@ -13,8 +13,8 @@ package final class ConnectionDirectory: Sendable {
         var all: [PeerConnection] = []
         /// The peer IDs of the connections in `all`.
         var peers: [PeerID] = []
-        /// The time at which each disconnected peer lost its connection, in monotonic nanoseconds.
-        var disconnectedAt: [PeerID: Int64] = [:]
+        /// The time at which each disconnected peer lost its connection.
+        var disconnectedAt: [PeerID: MonotonicTime] = [:]
 
         /// Stops routing requests to the connection. It stays in `byID`.
         mutating func stopRouting(to connection: PeerConnection) {
@@ -22,7 +22,7 @@ package final class ConnectionDirectory: Sendable {
             byPeer[peer]?.removeAll { $0 === connection }
             if byPeer[peer]?.isEmpty == true {
                 byPeer[peer] = nil
-                disconnectedAt[peer] = ClusterClock.monotonicNanoseconds
+                disconnectedAt[peer] = ClusterClock.monotonicNow
             }
             rebuildSortedLists()
         }
@@ -52,8 +52,8 @@ package final class ConnectionDirectory: Sendable {
         }
     }
 
-    /// Returns the time at which a member lost its connection, in monotonic nanoseconds. `nil` if the peer is connected or not a member.
-    package func disconnectedSince(_ peer: PeerID) -> Int64? {
+    /// Returns the time at which a member lost its connection. `nil` if the peer is connected or not a member.
+    package func disconnectedSince(_ peer: PeerID) -> MonotonicTime? {
         state.withLock { state in
             guard state.byPeer[peer] == nil else { return nil }
             return state.disconnectedAt[peer]
@@ -61,12 +61,12 @@ package final class ConnectionDirectory: Sendable {
     }
 
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
-    package func updateMembers(_ members: [PeerID], nowNanoseconds: Int64) {
+    package func updateMembers(_ members: [PeerID], now: MonotonicTime) {
         state.withLock { state in
             let before = state.disconnectedAt
             state.disconnectedAt = [:]
             for peer in members where state.byPeer[peer] == nil {
-                state.disconnectedAt[peer] = before[peer] ?? nowNanoseconds
+                state.disconnectedAt[peer] = before[peer] ?? now
             }
         }
     }

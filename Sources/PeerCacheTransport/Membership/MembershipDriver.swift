@@ -92,8 +92,8 @@ final class MembershipDriver: Sendable {
             return
         }
 
-        let wait = max(0, deadline.nanoseconds - now.nanoseconds)
-        state.timer = loop.scheduleTask(in: .nanoseconds(wait)) {
+        let wait = max(.zero, deadline.monotonic - now.monotonic)
+        state.timer = loop.scheduleTask(in: .nanoseconds(wait.nanoseconds)) {
             self.state.withLock { $0.timer = nil }
             self.step(.tick)
         }

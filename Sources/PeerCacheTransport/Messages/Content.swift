@@ -71,7 +71,7 @@ package struct FoundValue: Sendable {
     package var object: (any AnyObject & Sendable)?
     package var stamp: Stamp
     /// The remaining TTL, or `nil` if the value does not expire.
-    package var ttlMilliseconds: UInt64?
+    package var ttl: TimeToLive?
     package var source: ValueSource
     /// Whether the value may be put in the near cache.
     package var isCacheable = true
@@ -84,7 +84,7 @@ package struct FoundValue: Sendable {
         bytes: ByteBuffer,
         object: (any AnyObject & Sendable)? = nil,
         stamp: Stamp,
-        ttlMilliseconds: UInt64?,
+        ttl: TimeToLive?,
         source: ValueSource,
         isCacheable: Bool = true,
         isExpired: Bool = false,
@@ -93,19 +93,10 @@ package struct FoundValue: Sendable {
         self.bytes = bytes
         self.object = object
         self.stamp = stamp
-        self.ttlMilliseconds = ttlMilliseconds
+        self.ttl = ttl
         self.source = source
         self.isCacheable = isCacheable
         self.isExpired = isExpired
         self.tags = tags
-    }
-
-    package var ttl: Duration? { ttlMilliseconds.map(Duration.init(milliseconds:)) }
-}
-
-extension Duration {
-    /// Creates a duration from milliseconds, clamping values above `Int64.max`.
-    package init(milliseconds: UInt64) {
-        self = .milliseconds(Int64(clamping: milliseconds))
     }
 }

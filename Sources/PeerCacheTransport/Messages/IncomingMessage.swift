@@ -1,9 +1,8 @@
+package import PeerCacheCore
 internal import PeerCacheProtocol
 
 /// A ``Message`` from another peer. Its bytes are borrowed from the frame, so only ``request`` and ``reply`` may outlive the handler.
 package struct IncomingMessage {
-    private static let nanosecondsPerMillisecond: Int64 = 1_000_000
-
     package let request: Request
     package let reply: Reply
     fileprivate(set) var wire: WireRequest
@@ -22,20 +21,17 @@ package struct IncomingMessage {
     /// The caller's encoded trace context, which is empty if the call is not traced.
     package var trace: UnsafeRawBufferPointer { wire.trace }
 
-    /// How long the sender waits, in nanoseconds, or nil if it has set no limit.
-    package var timeout: Int64? {
-        guard wire.deadlineMilliseconds != 0 else { return nil }
-        return Int64(wire.deadlineMilliseconds) * Self.nanosecondsPerMillisecond
+    /// How long the sender waits, or nil if it has set no limit.
+    package var timeout: TimeSpan? { wire.timeout }
+
+    /// The time at which the sender gives up, assuming that the message has just arrived.
+    package var deadline: MonotonicTime {
+        guard let timeout else { return .distantFuture }
+        return ClusterClock.monotonicNow + timeout
     }
 
-    /// The monotonic time at which the sender gives up, assuming that the message has just arrived.
-    package var deadline: Int64 {
-        guard let timeout else { return .max }
-        return ClusterClock.monotonicNanoseconds + timeout
-    }
-
-    /// The latest time at which a write may be stamped, in milliseconds since 1970.
-    package var writeLimit: UInt64 { wire.limitMilliseconds }
+    /// The latest time at which a write may be stamped.
+    package var writeLimit: WallTime { wire.writeLimit }
 }
 
 /// A copy of an ``IncomingMessage`` that can be answered later.

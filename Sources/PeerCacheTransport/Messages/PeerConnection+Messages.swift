@@ -1,26 +1,25 @@
+package import PeerCacheCore
+
 /// Sends typed messages on a connection that the caller already has. Most code calls `Cluster` instead, which finds the connection.
 extension PeerConnection {
     /// Sends a request without waiting for a response. Returns false if the queue is full.
     @discardableResult
     package func post(_ message: Message) -> Bool {
-        post(large: message.content?.large) { id, frames in message.encode(id: id, timeoutMilliseconds: 0, into: &frames) }
+        post(large: message.content?.large) { id, frames in message.encode(id: id, timeout: nil, into: &frames) }
     }
 
     /// Sends a small request without starting a task. `completion` may run on any thread.
-    /// - Parameter deadline: In monotonic nanoseconds.
     package func call(
         _ message: Message,
-        until deadline: Int64,
+        until deadline: MonotonicTime,
         ignoresRequestLimit: Bool = false,
         completion: @escaping @Sendable (Response) -> Void
     ) {
-        let now = ClusterClock.monotonicNanoseconds
+        let now = ClusterClock.monotonicNow
         // The wire takes a timeout of zero to mean that there is none, so send at least one millisecond.
-        let timeoutMilliseconds = UInt32(clamping: max(1, (deadline - now) / 1_000_000))
-        call(nowNanoseconds: now, deadlineNanoseconds: deadline, ignoresRequestLimit: ignoresRequestLimit, completion: completion) {
-            id,
-            frames in
-            message.encode(id: id, timeoutMilliseconds: timeoutMilliseconds, into: &frames)
+        let timeout = max(.milliseconds(1), (deadline - now).roundedDownToMilliseconds)
+        call(now: now, deadline: deadline, ignoresRequestLimit: ignoresRequestLimit, completion: completion) { id, frames in
+            message.encode(id: id, timeout: timeout, into: &frames)
         }
     }
 }

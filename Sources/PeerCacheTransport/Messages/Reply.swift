@@ -68,14 +68,14 @@ package struct Reply: Sendable {
         borrowed value: UnsafeRawBufferPointer,
         tags: UnsafeRawBufferPointer = .empty,
         stamp: Stamp = .zero,
-        ttlMilliseconds: UInt64? = nil,
+        ttl: TimeToLive? = nil,
         nearNumber: UInt64
     ) {
         var wire = WireResponse(id: id, status: .ok)
         wire.value = value
         wire.tags = tags
         wire.stamp = stamp
-        wire.ttlMilliseconds = ttlMilliseconds
+        wire.ttl = ttl
         wire.nearNumber = nearNumber
         connection.respond(wire)
     }

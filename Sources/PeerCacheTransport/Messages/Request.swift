@@ -70,7 +70,7 @@ package enum Request: Sendable {
     /// as are the bodies of `pull` and `compare`.
     case slotReport(placement: UInt64)
     /// Requests a batch of entries. A takeover pulls only primary-backup caches, and requires both peers to have the same placement.
-    case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: UInt64 = 0, placement: UInt64 = 0)
+    case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: ClockReading = .zero, placement: UInt64 = 0)
     /// Compares bucket digests, and returns the buckets that differ.
     case compare
 
@@ -89,7 +89,7 @@ package enum Request: Sendable {
     /// Makes a voter stop serving requests that use an earlier placement. ``PayloadEncoder`` encodes the request and response bodies.
     case seal(placement: UInt64)
     /// Locks and reads the ``WireKeys`` of the body on behalf of a transaction. If `token` is 0, the keys are read without being locked.
-    case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, quorumSizes: QuorumSizes? = nil)
+    case lock(token: UInt64, wait: TimeSpan, isReadOnly: Bool, wantsValues: Bool = false, quorumSizes: QuorumSizes? = nil)
     /// Releases a transaction's locks on the ``WireKeys`` of the body.
     case unlock(token: UInt64)
     /// Checks the ``WireKeys`` of the body for conflicts, and returns `ok` if there are none. A key conflicts if it is locked for writing,

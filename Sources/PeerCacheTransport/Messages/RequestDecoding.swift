@@ -25,7 +25,13 @@ extension Request {
             case .set, .remove:
                 .write(start: wire.stamp, fence: wire.fence, usesNear: usesNear)
             case .writeMany:
-                .writeMany(start: wire.stamp, fence: wire.fence, ttl: wire.ttl, jitter: wire.jitter, isRemoval: wire.has(.tombstone))
+                .writeMany(
+                    start: wire.stamp,
+                    fence: wire.fence,
+                    ttl: wire.ttlDuration,
+                    jitter: wire.jitter,
+                    isRemoval: wire.has(.tombstone)
+                )
             case .removeOlder:
                 .removeOlder(than: wire.stamp)
             case .readForUpdate:
@@ -77,7 +83,7 @@ extension Request {
             case .lock:
                 .lock(
                     token: wire.transaction,
-                    waitMilliseconds: wire.lockWaitMilliseconds,
+                    wait: wire.lockWait,
                     isReadOnly: wire.has(.readOnly),
                     wantsValues: wire.has(.wantsValue),
                     quorumSizes: wire.quorumSizes
@@ -128,11 +134,11 @@ extension ContentView {
         // Only values have tags, so tags override the mark.
         if !isMarkedAsRemoval || !wire.tags.isEmpty {
             let writeKind: WriteKind = wire.has(.fill) ? .fill : .explicit
-            self = .value(wire.value, ttl: wire.ttl, writeKind, tags: wire.tags)
-        } else if wire.kind == .endLease, let ttl = wire.ttl {
+            self = .value(wire.value, ttl: wire.ttlDuration, writeKind, tags: wire.tags)
+        } else if wire.kind == .endLease, let ttl = wire.ttlDuration {
             self = .absence(ttl: ttl)
         } else if isReplicated, WireAbsence.isAbsence(by: wire.value) {
-            self = .absence(ttl: wire.ttl ?? .zero)
+            self = .absence(ttl: wire.ttlDuration ?? .zero)
         } else {
             self = .tombstone(version: SourceVersion.read(wire.value))
         }

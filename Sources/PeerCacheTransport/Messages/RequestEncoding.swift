@@ -1,5 +1,5 @@
 internal import NIOCore
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
@@ -8,10 +8,10 @@ internal import PeerCacheStore
 
 extension Message {
     /// Appends the request to `frames`. A value that is large enough to need chunks is only announced.
-    package func encode(id: UInt64, timeoutMilliseconds: UInt32, into frames: inout OutboundFrames) {
+    package func encode(id: UInt64, timeout: TimeSpan?, into frames: inout OutboundFrames) {
         var wire = request.header(isRemoval: content?.isRemoval ?? false)
         wire.id = id
-        wire.deadlineMilliseconds = timeoutMilliseconds
+        wire.timeout = timeout
         wire.fingerprint = fingerprint
 
         switch content {
@@ -26,11 +26,11 @@ extension Message {
             }
         case .absence(let ttl):
             wire.set(.tombstone)
-            wire.ttl = ttl
+            wire.ttlDuration = ttl
             WireAbsence.value.withUnsafeBytes { append(&wire, value: $0, to: &frames) }
         case .value(let value, let ttl, let isFill, let tags):
             wire.set(.fill, if: isFill)
-            wire.ttl = ttl
+            wire.ttlDuration = ttl
             if value.readableBytes > WireLimits.chunkBytes {
                 wire.chunkedBytes = UInt64(value.readableBytes)
                 append(&wire, value: .empty, tags: tags, to: &frames)
@@ -112,7 +112,7 @@ extension Request {
             wire.kind = .writeMany
             wire.stamp = start
             wire.fence = fence
-            wire.ttl = ttl
+            wire.ttlDuration = ttl
             wire.jitter = jitter
             wire.set(.tombstone, if: isRemoval)
         case .removeOlder(let stamp):
@@ -185,7 +185,7 @@ extension Request {
         case .lock(let token, let wait, let isReadOnly, let wantsValues, let sizes):
             wire.kind = .lock
             wire.transaction = token
-            wire.lockWaitMilliseconds = wait
+            wire.lockWait = wait
             wire.quorumSizes = sizes
             wire.set(.readOnly, if: isReadOnly)
             wire.set(.wantsValue, if: wantsValues)

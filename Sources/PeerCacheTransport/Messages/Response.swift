@@ -14,8 +14,8 @@ package enum Response: Sendable {
     /// The ``WireItems`` of a `getMany`.
     case values(ByteBuffer, nearNumber: UInt64)
     /// The key has no value. `known` is the key's latest known stamp, which comes from a tombstone or the eviction watermark.
-    /// `ttlMilliseconds` is how long the absence is valid, or `nil` if the loader has set no limit.
-    case absent(known: Stamp = .zero, miss: WireMiss? = nil, ttlMilliseconds: UInt64? = nil)
+    /// `ttl` is how long the absence is valid, or `nil` if the loader has set no limit.
+    case absent(known: Stamp = .zero, miss: WireMiss? = nil, ttl: TimeToLive? = nil)
     /// The key is not stored and the receiver has no loader. This is also the response if the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
     /// The caller has been granted the lease, which is the right to load the key. It must run its loader and then send `endLease`.
@@ -30,7 +30,7 @@ package enum Response: Sendable {
     /// The result of storing a write at a replica or voter. Such a write arrives with its stamp already assigned.
     case applied(ResponseStatus, Stamp = .zero)
     /// The responding peer has replicated all of its writes up to this clock reading.
-    case clock(replicatedThrough: UInt64)
+    case clock(replicatedThrough: ClockReading)
     case vote(QuorumRead.Response)
     /// - Parameter mayConflict: Whether the responding peer's region may also have written the key.
     case invalidated(known: Stamp, mayConflict: Bool)
@@ -90,11 +90,11 @@ extension QuorumRead.Response {
 
 /// The metadata that a peer has for a key, returned by an `inspect` request.
 package enum Inspection: Sendable {
-    case stored(Stamp, ttlMilliseconds: UInt64?)
+    case stored(Stamp, ttl: TimeToLive?)
     /// - Parameters:
     ///   - removal: The stamp of the key's tombstone, or zero if it has none.
     ///   - cause: Why the store dropped the value. Its name is sent as the response's message, which older peers leave empty.
-    case missing(WireMiss?, millisecondsAgo: UInt64?, removal: Stamp, cause: RemovalCause?)
+    case missing(WireMiss?, removedAgo: TimeSpan?, removal: Stamp, cause: RemovalCause?)
 }
 
 /// A key's value and stamp, which the owner reads at the start of an update. If the stamp has changed by the time the update writes its

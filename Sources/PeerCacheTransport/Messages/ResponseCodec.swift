@@ -34,7 +34,7 @@ extension Response {
         case (.noLoader, _):
             self = .noLoader(miss: wire.miss)
         case (.load, _):
-            let hasOldValue = wire.ttlMilliseconds != nil
+            let hasOldValue = wire.ttl != nil
             let oldValue = hasOldValue ? FoundValue(value, describedBy: wire) : nil
             self = .load(lease: wire.lease, replacing: oldValue, miss: wire.miss)
         case (.superseded, _):
@@ -63,7 +63,7 @@ extension Response {
             let found = FoundValue(value, describedBy: wire)
             return .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.updateLock))
         case .inspect:
-            return .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
+            return .inspected(.stored(wire.stamp, ttl: wire.ttl))
         case .readClock:
             return .clock(replicatedThrough: wire.replicatedThrough)
         case .invalidateFromRegion:
@@ -85,18 +85,18 @@ extension Response {
         case .inspect:
             let causeName = wire.text
             let cause = RemovalCause.allCases.first { $0.name == causeName }
-            return .inspected(.missing(wire.miss, millisecondsAgo: wire.millisecondsSinceRemoval, removal: wire.stamp, cause: cause))
+            return .inspected(.missing(wire.miss, removedAgo: wire.timeSinceRemoval, removal: wire.stamp, cause: cause))
         case .quorumRead:
             return .vote(QuorumRead.Response(latestKnownStamp: wire.stamp, hasEntry: false))
         default:
-            return .absent(known: wire.stamp, miss: wire.miss, ttlMilliseconds: wire.ttlMilliseconds)
+            return .absent(known: wire.stamp, miss: wire.miss, ttl: wire.ttl)
         }
     }
 }
 
 extension FoundValue {
     fileprivate init(_ bytes: ByteBuffer, describedBy wire: WireResponse) {
-        self.init(bytes: bytes, stamp: wire.stamp, ttlMilliseconds: wire.ttlMilliseconds, source: .peer, isExpired: wire.isExpired)
+        self.init(bytes: bytes, stamp: wire.stamp, ttl: wire.ttl, source: .peer, isExpired: wire.isExpired)
         if !wire.tags.isEmpty {
             tags = ValueTags(wire.tags) ?? .empty
         }
@@ -139,7 +139,7 @@ extension Response {
         case .absent(let known, let miss, let ttl):
             wire.stamp = known
             wire.miss = miss
-            wire.ttlMilliseconds = ttl
+            wire.ttl = ttl
         case .noLoader(let miss):
             wire.miss = miss
         case .load(let lease, let oldValue, let miss):
@@ -148,7 +148,7 @@ extension Response {
             if let oldValue {
                 let payload = oldValue.encode(into: &wire)
                 // The receiver uses the TTL field to tell whether an old value is included, so set it even if the value never expires.
-                wire.ttlMilliseconds = oldValue.ttlMilliseconds ?? WireLimits.ttlMillisecondsMax
+                wire.ttl = oldValue.ttl ?? WireLimits.ttlMax
                 return payload
             }
         case .inspected(let inspection):
@@ -191,7 +191,7 @@ extension Response {
 extension FoundValue {
     fileprivate func encode(into wire: inout WireResponse) -> ResponsePayload {
         wire.stamp = stamp
-        wire.ttlMilliseconds = ttlMilliseconds
+        wire.ttl = ttl
         wire.isExpired = isExpired
         return .value(bytes, tags: tags)
     }
@@ -202,11 +202,11 @@ extension Inspection {
         switch self {
         case .stored(let stamp, let ttl):
             wire.stamp = stamp
-            wire.ttlMilliseconds = ttl
+            wire.ttl = ttl
             return .none
         case .missing(let miss, let age, let removal, let cause):
             wire.miss = miss
-            wire.millisecondsSinceRemoval = age
+            wire.timeSinceRemoval = age
             wire.stamp = removal
             return .text(cause?.name ?? "")
         }

@@ -13,9 +13,9 @@ extension WireRequest {
         }
     }
 
-    var ttl: Duration? {
-        get { ttlMilliseconds.map(Duration.init(milliseconds:)) }
-        set { ttlMilliseconds = newValue.map { UInt64($0.millisecondsRoundedUp) } }
+    var ttlDuration: Duration? {
+        get { ttl?.duration }
+        set { ttl = newValue.map { TimeToLive(roundingUp: TimeSpan($0)) } }
     }
 
     var quorumSizes: QuorumSizes? {

@@ -78,7 +78,7 @@ extension ChannelSubscription {
         let services = ServiceGroup(services: [listener], logger: peer.logger)
         let running = Task { try await services.run() }
         try await ClusterClock.sleep(for: .seconds(1))
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         await services.triggerGracefulShutdown()
         try await running.value
         #expect(elapsed(since: start) >= .milliseconds(500))
@@ -91,7 +91,7 @@ extension ChannelSubscription {
             let peer = cluster.peers[1]
             let channel = peer.channel("numbers", message: Int.self)
             try await cluster.stop(peer)
-            let start = ClusterClock.monotonicNanoseconds
+            let start = ClusterClock.monotonicNow
             for _ in 0..<5 {
                 for await _ in channel.subscribe(to: "all") {}
             }

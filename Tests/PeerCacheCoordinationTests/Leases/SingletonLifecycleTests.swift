@@ -59,7 +59,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
                 finishedCount.withLock { $0 += 1 }
             }
         }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         try await withService(singleton) { _ in }
         let count = finishedCount.withLock { $0 }
         #expect(count == 2)
@@ -88,7 +88,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         let singleton = peer.singleton("job", shutdownTimeout: .seconds(30)) {
             try await cancelWhenGracefulShutdown { try await ClusterClock.sleep(for: .seconds(60)) }
         }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         try await withService(singleton) { _ in }
         #expect(elapsed(since: start) < .seconds(2))
         #expect(peer.metric("singleton_failures_total", "job") == 0)
@@ -112,7 +112,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         let singleton = peer.singleton("job", shutdownTimeout: .seconds(30)) { await waitForCancellation() }
         let running = Task { try await singleton.run() }
         try await eventually("the work starts") { peer.starts() == 1 }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         running.cancel()
         try await running.value
         #expect(elapsed(since: start) < .seconds(1))

@@ -113,7 +113,7 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                 try await cluster.kill(holder)
                 try await ClusterClock.sleep(for: .seconds(1))
                 #expect(job.runs.count == 1)
-                let start = ClusterClock.monotonicNanoseconds
+                let start = ClusterClock.monotonicNow
                 cluster.clock.advance(by: .seconds(15))
                 try await job.start(2)
                 #expect(elapsed(since: start) < .seconds(1))
@@ -130,7 +130,7 @@ private func name(ownedBy peer: CachePeer) throws -> String {
             try await job.start(1)
             try await job.run(on: Array(peers.dropFirst())) { _ in
                 try await ClusterClock.sleep(for: .seconds(3))
-                let start = ClusterClock.monotonicNanoseconds
+                let start = ClusterClock.monotonicNow
                 await services.triggerGracefulShutdown()
                 try await job.start(2)
                 #expect(elapsed(since: start) < .seconds(1))
@@ -144,7 +144,7 @@ private func name(ownedBy peer: CachePeer) throws -> String {
             let job = Job()
             try await job.run(on: cluster.peers) { _ in
                 for count in 1...2 {
-                    let start = ClusterClock.monotonicNanoseconds
+                    let start = ClusterClock.monotonicNow
                     try await cluster.stop(job.runs[count - 1].peer)
                     try await job.start(count + 1)
                     #expect(elapsed(since: start) < .seconds(1))
@@ -175,7 +175,7 @@ private func name(ownedBy peer: CachePeer) throws -> String {
             try await job.run(on: [holder]) { _ in
                 try await job.run(on: cluster.peers.filter { $0 !== holder }) { _ in
                     try await ClusterClock.sleep(for: .milliseconds(3010))
-                    let start = ClusterClock.monotonicNanoseconds
+                    let start = ClusterClock.monotonicNow
                     try await cluster.pause(holder)
                     #expect(try await job.start(2).peer !== holder)
                     #expect(elapsed(since: start) < .seconds(15))
@@ -278,7 +278,7 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                 try peers[0].setLink(to: peer, isBlocked: true)
             }
             try await ClusterClock.sleep(for: .seconds(isRecent ? 15 : 80))
-            let start = ClusterClock.monotonicNanoseconds
+            let start = ClusterClock.monotonicNow
             try await Job().run(on: [peers[1]]) { _ in
                 #expect((isRecent ? .seconds(11) ..< .seconds(12) : Duration.zero ..< .seconds(1)).contains(elapsed(since: start)))
             }

@@ -17,7 +17,7 @@ import Testing
     private func storedCount(of account: String, at peer: CachePeer) throws -> UInt64? {
         let cache = try #require(peer.engine.caches["peercache.limit.logins"])
         let hash = account.withKeyBytes { cache.descriptor.secret.hash($0) }
-        let request = RateLimitRequest(limit: 5, period: 3_600_000, cost: 0)
+        let request = RateLimitRequest(limit: 5, period: .milliseconds(3_600_000), cost: 0)
         return RateLimitServer.take(request, key: cache.descriptor.key(hash.keyBytes), in: cache)?.count
     }
 
@@ -57,14 +57,14 @@ import Testing
 
     @Test func callerWhoseClockIsAheadDoesNotRestoreAnEndedWindow() {
         let local = LocalCounts()
-        var request = RateLimitRequest(limit: 1, period: 1000, cost: 1)
-        _ = local.take(request, 1, now: 10_000)
-        guard case .askOwner(let lastSeen) = local.lookUp(request, 1, now: 11_200) else {
+        var request = RateLimitRequest(limit: 1, period: .milliseconds(1000), cost: 1)
+        _ = local.take(request, 1, now: WallTime(milliseconds: 10_000))
+        guard case .askOwner(let lastSeen) = local.lookUp(request, 1, now: WallTime(milliseconds: 11_200)) else {
             Issue.record("The request was denied after its window had ended.")
             return
         }
         request.lastSeen = lastSeen
-        let (answer, _) = RateWindow.take(request, from: nil, now: 10_700)
+        let (answer, _) = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 10_700))
         #expect(answer.isAllowed)
     }
 }

@@ -61,10 +61,10 @@ import Testing
 
     /// An owner that predates refunds reads only the first three fields. Its denial makes the caller use an update instead.
     @Test func olderOwnerDeniesARefundWithoutWriting() throws {
-        let refund = RateLimitRequest(limit: UInt64(Int.max), period: 1000, cost: 1).asRefund
+        let refund = RateLimitRequest(limit: UInt64(Int.max), period: .milliseconds(1000), cost: 1).asRefund
         let decoded = Array(refund.bytes.prefix(24)).withUnsafeBytes { RateLimitRequest($0) }
         let request = try #require(decoded)
-        let (answer, content) = RateWindow.take(request, from: nil, now: 7)
+        let (answer, content) = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
         #expect(!answer.isAllowed)
         if case .some = content {
             Issue.record("The owner has stored a window.")

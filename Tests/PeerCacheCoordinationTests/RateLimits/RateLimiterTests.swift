@@ -154,7 +154,7 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             #expect(await limiter.allowed(key, of: 2) == 2)
             try await cluster.pause(peers[2])
             let first = await limiter.take(key)
-            let start = ClusterClock.monotonicNanoseconds
+            let start = ClusterClock.monotonicNow
             #expect(first.isLocal)
             #expect(first.remaining == 2)
             #expect(await limiter.allowed(key, of: 10) == 2)
@@ -220,7 +220,7 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
         try await withTestCluster(2, prepare: { _ = logins($0) }) { cluster in
             let caller = cluster.peers[0].cluster
             let owner = cluster.peers[1].cluster.me
-            let valid = RateLimitRequest(limit: 1, period: 1, cost: 1).bytes
+            let valid = RateLimitRequest(limit: 1, period: .milliseconds(1), cost: 1).bytes
             let name = "peercache.limit.logins"
             let requests = [
                 (name, Array(valid.dropLast())), (name, RateLimitRequest(limit: 1, period: .max, cost: 1).bytes), ("users", valid),
@@ -233,10 +233,10 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
     }
 
     @Test func formatsAreStable() throws {
-        let request = RateLimitRequest(limit: 5, period: 256, cost: 1)
+        let request = RateLimitRequest(limit: 5, period: .milliseconds(256), cost: 1)
         let zeros = [UInt8](repeating: 0, count: 6)
         #expect(request.bytes == [zeros, [0, 5], zeros, [1, 0], zeros, [0, 1]].flatMap(\.self))
-        let (answer, content) = RateWindow.take(request, from: nil, now: 7)
+        let (answer, content) = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
         #expect(Array(answer.buffer.readableBytesView) == [[1], zeros, [0, 1], zeros, [1, 0]].flatMap(\.self))
         guard case .value(let stored, _, _, _) = content else {
             throw ConditionTimeoutError(description: "No window was stored.")

@@ -74,7 +74,7 @@ import PeerCacheTestTraits
             #expect(finding.title == "products had stale values")
             #expect(finding.detail.contains("2 of \(totals(cluster.peers).audits) checked values"))
             #expect(finding.detail.hasSuffix("4 min."))
-            let later = cluster.peers[0].cluster.milliseconds + 3_600_000
+            let later = cluster.peers[0].cluster.time + .seconds(3_600)
             #expect(cluster.peers.allSatisfy { cache($0).untyped.auditor?.summary(now: later).stale == 0 })
         }
     }
@@ -255,7 +255,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer.alone()
         let options = CacheOptions(nearFor: .zero, audit: Self.audit)
         let products = peer.cache("products", key: Int.self, value: Int64.self, options: options) { _ in
-            ClusterClock.monotonicNanoseconds / 1_000_000_000
+            Int64((ClusterClock.monotonicNow - MonotonicTime.zero) / TimeSpan.seconds(1))
         }
         for _ in 0..<10 {
             _ = try await products.get(1)
@@ -354,8 +354,8 @@ import PeerCacheTestTraits
                     peers.append(try await cluster.join())
                     try await cluster.stop(old)
                     // The last step outlasts the grace period, so that its suspects are examined under a stable placement.
-                    let end = ClusterClock.monotonicNanoseconds + (step == 2 ? 6_000_000_000 : 0)
-                    while totals(peers).audits < 34_000 * (step + 1) || ClusterClock.monotonicNanoseconds < end {
+                    let end = ClusterClock.monotonicNow + .seconds(step == 2 ? 6 : 0)
+                    while totals(peers).audits < 34_000 * (step + 1) || ClusterClock.monotonicNow < end {
                         try await ClusterClock.sleep(for: .milliseconds(100))
                     }
                     isRunning.withLock { $0 = false }

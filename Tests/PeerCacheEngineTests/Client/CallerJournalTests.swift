@@ -37,7 +37,7 @@ import PeerCacheTestTraits
     @Test func acknowledgedWritesAreReplayedToTheNextOwner() async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
-            let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
+            let written = Stamp(clock: ClockReading(at: ClusterClock.wallNow), origin: 1)
             var keys: [Int] = []
             try await ScriptedPeer.join(
                 peers[0],
@@ -63,7 +63,7 @@ import PeerCacheTestTraits
                     // Give the replica an older value.
                     let replica = try #require(peers.first { $0.id == explanation.replicas.last })
                     let connection = try #require(PeerID(replica.id).flatMap { owner.connection(to: $0) })
-                    try await apply(key, "old", Stamp(clock: written.clock - (1 << 16), origin: 1), over: connection)
+                    try await apply(key, "old", Stamp(clock: written.clock.earlier(by: .milliseconds(1)), origin: 1), over: connection)
                     try await caches[0].set(key, "new")
                 }
                 try #require(keys.count == 20)
@@ -86,7 +86,7 @@ import PeerCacheTestTraits
     @Test func nextOwnerFindsWriteThatAnotherReplicaAcknowledged() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers, .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
+            let written = Stamp(clock: ClockReading(at: ClusterClock.wallNow), origin: 1)
             var keys: [Int] = []
             try await ScriptedPeer.join(
                 peers[0],
@@ -114,7 +114,7 @@ import PeerCacheTestTraits
                     }
                     try #require(replicas.count == 2)
                     for replica in replicas {
-                        try await apply(key, "old", Stamp(clock: written.clock - (1 << 16), origin: 1), over: replica)
+                        try await apply(key, "old", Stamp(clock: written.clock.earlier(by: .milliseconds(1)), origin: 1), over: replica)
                     }
                     try await apply(key, "new", written, over: replicas[1])
                     try await caches[0].set(key, "new")
@@ -137,7 +137,7 @@ import PeerCacheTestTraits
     @Test func unresponsiveOwnerDoesNotDelayEntriesOfOtherOwners() async throws {
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(60) }) { peers in
             let caches = try await caches(peers)
-            let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
+            let written = Stamp(clock: ClockReading(at: ClusterClock.wallNow), origin: 1)
             try await ScriptedPeer.join(
                 peers[0],
                 weight: 1,
@@ -170,8 +170,8 @@ import PeerCacheTestTraits
     }
 
     private func apply(_ key: Int, _ value: String, _ stamp: Stamp, over connection: PeerConnection) async throws {
-        let deadline = ClusterClock.monotonicNanoseconds + 10_000_000_000
-        let answer = await connection.call(deadlineNanoseconds: deadline) { id, frames in
+        let deadline = ClusterClock.monotonicNow + .seconds(10)
+        let answer = await connection.call(deadline: deadline) { id, frames in
             Array("rows".utf8).withUnsafeBytes { name in
                 key.withKeyBytes { key in
                     Array(value.utf8).withUnsafeBytes { value in

@@ -96,7 +96,12 @@ import PeerCacheTestTraits
             let peer = cluster.peers[0]
             let requester = cluster.peers[1].cluster.me
             #expect(
-                peer.engine.replicator.respond(to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: 0)
+                peer.engine.replicator.respond(
+                    to: SlotSet(Slot.all),
+                    of: requester,
+                    placement: peer.cluster.table.routing.digest,
+                    until: .zero
+                )
                     == nil
             )
             #expect(
@@ -104,7 +109,7 @@ import PeerCacheTestTraits
                     to: SlotSet(Slot.all),
                     of: requester,
                     placement: peer.cluster.table.routing.digest,
-                    until: .max
+                    until: .distantFuture
                 )
                     != nil
             )
@@ -119,13 +124,13 @@ import PeerCacheTestTraits
         } _: { cluster in
             let peer = cluster.peers[0]
             let seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
-            func answer(until deadline: Int64) async -> SealResponse? {
+            func answer(until deadline: MonotonicTime) async -> SealResponse? {
                 await withCheckedContinuation { continuation in
                     peer.voters.respond(seal, sizes, until: deadline) { continuation.resume(returning: $0) }
                 }
             }
-            #expect(await answer(until: 0) == nil)
-            #expect(await answer(until: .max) != nil)
+            #expect(await answer(until: .zero) == nil)
+            #expect(await answer(until: .distantFuture) != nil)
         }
     }
 }

@@ -282,7 +282,7 @@ import PeerCacheTestTraits
             let stale = FoundValue(
                 bytes: .init(string: "stale"),
                 stamp: cluster.peers[0].cluster.makeStamp(above: .zero),
-                ttlMilliseconds: nil,
+                ttl: nil,
                 source: .peer
             )
             _ = products.value(of: stale, key, token: products.untyped.nearCache.nearToken(key.hash))
@@ -604,13 +604,13 @@ import PeerCacheTestTraits
                 try await expect(shops.map(\.pages), key, "[(old)]")
             }
             let paused = cluster.peers[2]
-            let startedAt = ClusterClock.monotonicNanoseconds
+            let startedAt = ClusterClock.monotonicNow
             try await cluster.pause(paused)
             for key in Self.keys {
                 rows.set(key, "new")
             }
             await shops[0].products.invalidate(Array(Self.keys))
-            #expect(ClusterClock.monotonicNanoseconds - startedAt < 2_600_000_000, "the call has one deadline")
+            #expect(ClusterClock.monotonicNow - startedAt < .milliseconds(2_600), "the call has one deadline")
             #expect(cluster.peers[0].snapshot().invalidationsWaiting ?? 0 > 0)
             try await cluster.resume(paused)
             try await eventually("the removals are confirmed") { cluster.peers[0].snapshot().invalidationsWaiting == 0 }
@@ -725,7 +725,7 @@ import PeerCacheTestTraits
             await plain.invalidate(Array(0..<64))
             #expect(peer.engine.store.tagLog.version == version)
             await shops[0].products.invalidate(Array(0..<64))
-            let records = peer.engine.store.tagLog.records(since: 0)[shops[0].pages.untyped.index] ?? []
+            let records = peer.engine.store.tagLog.records(since: .zero)[shops[0].pages.untyped.index] ?? []
             #expect(records.count == 65)
             #expect(Set(records.map(\.clock)).count < 8)
         }

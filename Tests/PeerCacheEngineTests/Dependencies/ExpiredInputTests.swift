@@ -112,9 +112,9 @@ import Testing
                 rows.set(Self.headingRow, expected)
                 try await rebuild(pages)
                 for key in Self.keys {
-                    let start = ClusterClock.monotonicNanoseconds
+                    let start = ClusterClock.monotonicNow
                     try await pages.expect(key, "\(expected) 10")
-                    let wait = Duration.nanoseconds(ClusterClock.monotonicNanoseconds - start)
+                    let wait = (ClusterClock.monotonicNow - start).duration
                     #expect(wait < Self.softTimeout * 2)
                 }
                 try await ClusterClock.sleep(for: .seconds(1))

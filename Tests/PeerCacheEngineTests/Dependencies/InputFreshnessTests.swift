@@ -137,7 +137,7 @@ import Testing
         #expect(try await pages.getIfPresent(1) == "old")
         rows.set(0, "new")
         clock.advance(by: .seconds(61))
-        #expect(pages.untyped.entries.storedValue(pages.untyped.descriptor.key(1.keyBytes), orExpired: true)?.ttlMilliseconds == 0)
+        #expect(pages.untyped.entries.storedValue(pages.untyped.descriptor.key(1.keyBytes), orExpired: true)?.ttl == .zero)
         #expect(try await read() == "new")
     }
 

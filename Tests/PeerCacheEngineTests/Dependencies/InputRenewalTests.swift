@@ -117,9 +117,9 @@ import Testing
             } else {
                 try await ClusterClock.sleep(for: .seconds(2))
             }
-            let start = ClusterClock.monotonicNanoseconds
+            let start = ClusterClock.monotonicNow
             try await pages.expect(0, "old")
-            let wait = Duration.nanoseconds(ClusterClock.monotonicNanoseconds - start)
+            let wait = (ClusterClock.monotonicNow - start).duration
             #expect(wait < .milliseconds(300))
         }
     }

@@ -15,13 +15,15 @@ import Testing
         }
     }
 
-    @Test(arguments: [UInt64(1), UInt64(3)]) func keysWithSimilarHashesKeepTheirOwnFences(secondClock: UInt64) {
+    @Test(arguments: [UInt64(1), UInt64(3)]) func keysWithSimilarHashesKeepTheirOwnFences(secondRawClock: UInt64) {
+        let firstClock = ClockReading(rawValue: 2)
+        let secondClock = ClockReading(rawValue: secondRawClock)
         let recent = RecentInvalidations()
         let first: UInt64 = 7
         let second: UInt64 = first + (1 << 40)
-        recent.record(first, .init(stamp: Stamp(clock: 2, origin: 1), placement: 0))
+        recent.record(first, .init(stamp: Stamp(clock: firstClock, origin: 1), placement: 0))
         recent.record(second, .init(stamp: Stamp(clock: secondClock, origin: 1), placement: 0))
-        #expect(recent.entry(for: first)?.stamp.clock == 2)
+        #expect(recent.entry(for: first)?.stamp.clock == firstClock)
         #expect(recent.entry(for: second)?.stamp.clock == secondClock)
     }
 
@@ -84,7 +86,7 @@ import Testing
 
     /// Fills the journal with a few large entries. Their stamp is in the future, so they do not count as replicated.
     private func fillJournal(of cache: UntypedCache) {
-        let stamp = Stamp(clock: cache.cluster.now.clock * 2, origin: 1)
+        let stamp = Stamp(clock: ClockReading(rawValue: cache.cluster.now.clock.rawValue * 2), origin: 1)
         for exponent in (0...22).reversed() {
             let key = HashedKey(bytes: [UInt8](repeating: 0, count: 1 << exponent), hash: 0)
             cache.owner.writes.journal.record(key, of: cache.descriptor, stamp, at: cache.cluster.me)

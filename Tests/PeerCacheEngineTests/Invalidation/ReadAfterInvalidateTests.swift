@@ -114,13 +114,13 @@ import PeerCacheTestTraits
             try await cluster.settle()
             try await cluster.pause(cluster.peers[2])
             _ = try await expectError(.indeterminate) { try await caches[0].removeAll(taggedAnyOf: ["a", "b"]) }
-            #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].untyped.index) > 0)
+            #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].untyped.index) > .zero)
             // No request is sent after the deadline.
             let untyped = caches[0].untyped
             let before = cluster.peers[1].engine.store.tagLog.version
             _ = try await expectError(.indeterminate) {
                 try await PeerCacheError.converting {
-                    try await untyped.invalidator.removeAll(tagged: [untyped.descriptor.tagNames.hash("c")], until: 0)
+                    try await untyped.invalidator.removeAll(tagged: [untyped.descriptor.tagNames.hash("c")], until: .zero)
                 }
             }
             #expect(cluster.peers[1].engine.store.tagLog.version == before)

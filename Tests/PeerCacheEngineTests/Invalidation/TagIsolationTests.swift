@@ -158,7 +158,7 @@ import PeerCacheTestTraits
                 #expect(returned.entries.storedValue(returned.descriptor.key(key.keyBytes)) == nil, "key \(key)")
             }
             if laterRemovals == 0 {
-                #expect(returned.entries.store.tagLog.latestClock(in: returned.index) > 0)
+                #expect(returned.entries.store.tagLog.latestClock(in: returned.index) > .zero)
             }
             for cache in caches {
                 #expect(Set(try await cache.getMany(Self.keys).keys) == Set(20..<30))

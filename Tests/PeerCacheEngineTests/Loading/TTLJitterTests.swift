@@ -31,7 +31,7 @@ import PeerCacheTestTraits
                 Issue.record("key \(key) has no expiry")
                 continue
             }
-            ttls.append(Int(Tick(milliseconds: stamp.milliseconds).distance(to: expiry)) * Int(Tick.milliseconds))
+            ttls.append(Int(Tick(at: stamp.time).distance(to: expiry)) * Int(Tick.length.milliseconds))
         }
         return ttls
     }

@@ -255,14 +255,14 @@ private final class Number: Sendable {
                 answer: { request, connection in
                     if request.kind == .inspect {
                         var response = WireResponse(id: request.id, status: .absent)
-                        response.stamp = Stamp(clock: ownerClock.value, origin: 1)
+                        response.stamp = Stamp(clock: ClockReading(rawValue: ownerClock.value), origin: 1)
                         connection.respond(response)
                     }
                     guard request.kind == .get else {
                         return request.kind == .inspect
                     }
                     var response = WireResponse(id: request.id, status: .ok)
-                    response.stamp = Stamp(clock: 1 << 16, origin: 1)
+                    response.stamp = Stamp(clock: ClockReading(at: WallTime(milliseconds: 1)), origin: 1)
                     response.nearNumber = request.flags.contains(.usesNear) ? number.value : 0
                     Array("v".utf8).withUnsafeBytes {
                         response.value = $0
@@ -296,7 +296,7 @@ private final class Number: Sendable {
         let connection = try #require(PeerID(peer.id).flatMap { owner.connection(to: $0) })
         connection.post { _, frames in frames.append(WireInvalidation(subject, number: number)) }
         // The peer answers this request only after it has processed the invalidation.
-        let answer = await connection.call(deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 10_000_000_000) { id, frames in
+        let answer = await connection.call(deadline: ClusterClock.monotonicNow + .seconds(10)) { id, frames in
             var request = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)
@@ -306,7 +306,7 @@ private final class Number: Sendable {
         }
     }
 
-    private static let stamp = Stamp(clock: 2 << 16, origin: 1)
+    private static let stamp = Stamp(clock: ClockReading(at: WallTime(milliseconds: 2)), origin: 1)
 
     @Test func sequenceGapInvalidatesAllEntriesFromOwner() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
@@ -362,8 +362,8 @@ private final class Number: Sendable {
             /// entry with the stamp at the owner.
             /// - Returns: `true` if all new samples were stale, `false` if none were stale, and `nil` if only some were stale. There can be
             ///   several new samples, because earlier hits may be sampled at the same time.
-            func isStale(_ clock: UInt64) async throws -> Bool? {
-                ownerClock.value = clock
+            func isStale(_ clock: ClockReading) async throws -> Bool? {
+                ownerClock.value = clock.rawValue
                 let before = try #require(peer.snapshot().caches["near"])
                 #expect(cache.peek(keys.0) == "v")
                 try await eventually("the hit is sampled") {
@@ -374,10 +374,10 @@ private final class Number: Sendable {
                 return stale == 0 ? false : stale == after.nearSamples - before.nearSamples ? true : nil
             }
             // Retry, because samples may be counted while the test is reading the two counters.
-            try await eventually("a current value is not stale") { try await isStale(1 << 16) == false }
-            try await eventually("a replaced value is stale") { try await isStale(2 << 16) == true }
+            try await eventually("a current value is not stale") { try await isStale(ClockReading(at: WallTime(milliseconds: 1))) == false }
+            try await eventually("a replaced value is stale") { try await isStale(ClockReading(at: WallTime(milliseconds: 2))) == true }
             try await eventually("a value replaced after the hit is not stale") {
-                try await isStale((ClusterClock.wallMilliseconds + 5000) << 16) == false
+                try await isStale(ClockReading(at: ClusterClock.wallNow + .seconds(5))) == false
             }
             let statistics = try #require(peer.snapshot().caches["near"])
             #expect(statistics.nearStalePPM == Double(statistics.nearStale) * 1_000_000 / Double(statistics.nearSamples))

@@ -72,7 +72,7 @@ import Testing
             try await ClusterClock.sleep(for: .seconds(3))
             #expect(renewals == [0, 0])
             try await warm(caches[0], key, "value")
-            try await ClusterClock.sleep(for: .milliseconds(NearLease.creditMax))
+            try await ClusterClock.sleep(for: NearLease.creditMax.duration)
             let before = renewals
             try await ClusterClock.sleep(for: .seconds(3))
             #expect(renewals == before)
@@ -212,7 +212,7 @@ import Testing
             let hash = caches[0].untyped.descriptor.hash(hot.keyBytes)
             let reader = peers[0].cluster.me
             for number in 1...5 as ClosedRange<UInt64> {
-                _ = peers[1].engine.coherence.registerReader(hash ^ number << 40, .zero, with: reader, nearMilliseconds: 1000)
+                _ = peers[1].engine.coherence.registerReader(hash ^ number << 40, .zero, with: reader, nearFor: .seconds(1))
                 try await repeating(seconds: 1) { #expect(caches[0].nearValue(hot) == "value") }
             }
             #expect(peers[1].snapshot().sharersDisplaced == 2)
@@ -279,10 +279,10 @@ import Testing
             let caches = try await caches(peers)
             let key = try key(ownedBy: peers[1], caches[0])
             try await caches[1].set(key, "value", ttl: .milliseconds(3500))
-            let end = ClusterClock.monotonicMilliseconds + 3500
+            let end = ClusterClock.monotonicNow.roundedDownToMilliseconds + .milliseconds(3500)
             try await warm(caches[0], key, "value")
             try await eventually("the value expires") { caches[0].nearValue(key) == nil }
-            #expect(ClusterClock.monotonicMilliseconds <= end + 100)
+            #expect(ClusterClock.monotonicNow.roundedDownToMilliseconds <= end + .milliseconds(100))
         }
     }
 
@@ -297,9 +297,9 @@ import Testing
             rows.set(key, "row")
             try await caches[0].expect(key, "row")
             try await repeating(seconds: 10) {
-                let start = ClusterClock.monotonicMilliseconds
+                let start = ClusterClock.monotonicNow.roundedDownToMilliseconds
                 try await caches[0].expect(key, "row")
-                #expect(ClusterClock.monotonicMilliseconds - start < 100, "no read waits for the loader")
+                #expect(ClusterClock.monotonicNow.roundedDownToMilliseconds - start < .milliseconds(100), "no read waits for the loader")
             }
             #expect(rows.queries >= 2)
         }
@@ -407,7 +407,7 @@ import Testing
                 answer: { request, connection in
                     guard request.kind == .get else { return false }
                     var response = WireResponse(id: request.id, status: .ok)
-                    response.stamp = Stamp(clock: 1 << 16, origin: 1)
+                    response.stamp = Stamp(clock: ClockReading(at: WallTime(milliseconds: 1)), origin: 1)
                     response.nearNumber = 5
                     Array("v".utf8).withUnsafeBytes {
                         response.value = $0
@@ -446,7 +446,7 @@ import Testing
             let caches = try await caches(peers, .init(copies: 1))
             let keys = 0..<12
             /// For each key, the time at which each version was overwritten.
-            let overwritten = Lock<[Int: [Int: UInt64]]>([:])
+            let overwritten = Lock<[Int: [Int: MonotonicTime]]>([:])
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 for key in keys {
@@ -456,7 +456,9 @@ import Testing
                         for version in 1... {
                             if (try? await caches[Int.random(in: 0..<4, using: &random)].set(key, "\(version)")) != nil {
                                 if let current {
-                                    overwritten.withLock { $0[key, default: [:]][current] = ClusterClock.monotonicMilliseconds }
+                                    overwritten.withLock {
+                                        $0[key, default: [:]][current] = ClusterClock.monotonicNow.roundedDownToMilliseconds
+                                    }
                                 }
                                 current = version
                             }
@@ -476,9 +478,9 @@ import Testing
                         try await repeating(seconds: 600) {
                             for key in keys {
                                 guard let version = cache.nearValue(key).flatMap({ Int($0) }) else { continue }
-                                let now = ClusterClock.monotonicMilliseconds
+                                let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
                                 let since = overwritten.withLock { $0[key]?[version] } ?? now
-                                #expect(now <= since + 1000, "PEERCACHE_SEED=\(seed): key \(key), version \(version)")
+                                #expect(now <= since + .seconds(1), "PEERCACHE_SEED=\(seed): key \(key), version \(version)")
                             }
                         }
                     }

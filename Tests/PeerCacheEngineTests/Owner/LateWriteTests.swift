@@ -17,31 +17,30 @@ import PeerCacheTestTraits
         of key: Int,
         at owner: CachePeer,
         by caller: Cache<Int, String>,
-        startOffset milliseconds: Int64,
-        deadline: UInt32
+        startOffset: TimeSpan,
+        timeout: TimeSpan?
     ) async throws -> ResponseStatus {
         let untyped = caller.untyped
-        let now = Int64(ClusterClock.wallMilliseconds)
-        let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
+        let stamp = Stamp(clock: ClockReading(at: ClusterClock.wallNow + startOffset), origin: 0)
         let message = untyped.descriptor.message(.write(start: stamp, fence: .zero, usesNear: false), key: key.keyBytes, content: content)
-        return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
+        return try await send(message, from: untyped.cluster, to: owner, timeout: timeout)
     }
 
-    /// Sends a request that carries `timeoutMilliseconds` as its timeout. The test itself always waits up to 20 s for the response.
+    /// Sends a request that carries `timeout`. The test itself always waits up to 20 s for the response.
     private func send(
         _ message: Message,
         from cluster: Cluster,
         to owner: CachePeer,
-        timeoutMilliseconds: UInt32
+        timeout: TimeSpan?
     ) async throws
         -> ResponseStatus
     {
         let connection = try #require(cluster.directory.connection(to: owner.cluster.me))
         let response = await connection.call(
-            deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000,
+            deadline: ClusterClock.monotonicNow + .seconds(20),
             large: message.content?.large
         ) {
-            message.encode(id: $0, timeoutMilliseconds: timeoutMilliseconds, into: &$1)
+            message.encode(id: $0, timeout: timeout, into: &$1)
         }
         return try #require(response.status, "\(response)")
     }
@@ -67,13 +66,13 @@ import PeerCacheTestTraits
             try await cache.set(key, "old")
             let values = ["new", String(repeating: "n", count: 300_000)]
             for content in try values.map(value) + [.tombstone()] {
-                let status = try await write(content, of: key, at: owner, by: cache, startOffset: -5_000, deadline: 2_000)
+                let status = try await write(content, of: key, at: owner, by: cache, startOffset: .seconds(-5), timeout: .seconds(2))
                 #expect(status == .tooLate)
                 #expect(try await cache.get(key) == "old")
             }
             // The write is rejected even if its timeout has not passed yet, because a caller may give up on an unresponsive owner before
             // the timeout.
-            let status = try await write(try value("new"), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000)
+            let status = try await write(try value("new"), of: key, at: owner, by: cache, startOffset: .seconds(-5), timeout: .seconds(60))
             #expect(status == .tooLate)
         }
     }
@@ -83,7 +82,7 @@ import PeerCacheTestTraits
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
             let untyped = cache.untyped
-            let first = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)
+            let first = Stamp(clock: untyped.cluster.clock.nextReading(above: .zero), origin: 0)
             let content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
                 let message = untyped.descriptor.message(
@@ -93,9 +92,9 @@ import PeerCacheTestTraits
                 )
                 // A retry carries a stamp, called the fence, that makes the owner reject the earlier attempts. Send no deadline, so that
                 // only the fence can cause a rejection.
-                return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)
+                return try await self.send(message, from: untyped.cluster, to: owner, timeout: nil)
             }
-            let later = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)
+            let later = Stamp(clock: untyped.cluster.clock.nextReading(above: .zero), origin: 0)
             #expect(try await send(content, begun: later, fence: first) == .ok)
             try await cache.remove(key)
             #expect(try await send(content, begun: first, fence: .zero) == .notOwner)
@@ -140,17 +139,24 @@ import PeerCacheTestTraits
 
     @Test(arguments: [1, 2]) func writeWithinItsDeadlineIsApplied(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
-            for (milliseconds, deadline) in [(-500, 60_000), (5_000, 1), (-5_000, 0)] as [(Int64, UInt32)] {
-                let new = "\(milliseconds) \(deadline)"
-                let status = try await write(try value(new), of: key, at: owner, by: cache, startOffset: milliseconds, deadline: deadline)
+            let attempts: [(offset: TimeSpan, timeout: TimeSpan?)] = [
+                (.milliseconds(-500), .seconds(60)),
+                (.seconds(5), .milliseconds(1)),
+                (.seconds(-5), nil),
+            ]
+            for (offset, timeout) in attempts {
+                let new = "written at offset \(offset.duration)"
+                let status = try await write(try value(new), of: key, at: owner, by: cache, startOffset: offset, timeout: timeout)
                 #expect(status == .ok)
                 #expect(try await cache.get(key) == new)
-                #expect(try await write(.tombstone(), of: key, at: owner, by: cache, startOffset: milliseconds, deadline: deadline) == .ok)
+                #expect(try await write(.tombstone(), of: key, at: owner, by: cache, startOffset: offset, timeout: timeout) == .ok)
                 #expect(try await cache.get(key) == nil)
             }
             // A large value is allowed more time, because it takes longer to transfer.
             let long = String(repeating: "n", count: 300_000)
-            #expect(try await write(try value(long), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000) == .ok)
+            #expect(
+                try await write(try value(long), of: key, at: owner, by: cache, startOffset: .seconds(-5), timeout: .seconds(60)) == .ok
+            )
             #expect(try await cache.get(key) == long)
         }
     }

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
             let stamp = Lock(Stamp.zero)
-            let progressWhenPolled = Lock<UInt64?>(nil)
+            let progressWhenPolled = Lock<ClockReading?>(nil)
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .replicate else { return false }
                 stamp.withLock { $0 = request.stamp }

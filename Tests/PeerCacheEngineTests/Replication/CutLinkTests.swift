@@ -32,7 +32,7 @@ import PeerCacheTestTraits
             /// changes, for example because a slow peer was briefly suspected.
             let publishPlacement = {
                 for peer in peers where peer.cluster.table.routing.digest != placement.digest {
-                    peer.cluster.directory.updateMembers(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
+                    peer.cluster.directory.updateMembers(ids, now: ClusterClock.monotonicNow)
                     peer.cluster.table.publish(Routing(placement: placement, me: peer.cluster.me, view: peer.cluster.table.routing.view))
                 }
             }
@@ -71,11 +71,12 @@ import PeerCacheTestTraits
     @Test func directoryRecordsWhenPeerWasLost() {
         let directory = ConnectionDirectory()
         #expect(directory.disconnectedSince(nonexistentPeer) == nil, "the peer is not a member")
-        for now: Int64 in [5, 9] {
-            directory.updateMembers([nonexistentPeer], nowNanoseconds: now)
-            #expect(directory.disconnectedSince(nonexistentPeer) == 5)
+        let first = MonotonicTime(nanoseconds: 5)
+        for now in [first, MonotonicTime(nanoseconds: 9)] {
+            directory.updateMembers([nonexistentPeer], now: now)
+            #expect(directory.disconnectedSince(nonexistentPeer) == first)
         }
-        directory.updateMembers([], nowNanoseconds: 10)
+        directory.updateMembers([], now: MonotonicTime(nanoseconds: 10))
         #expect(directory.disconnectedSince(nonexistentPeer) == nil)
     }
 }

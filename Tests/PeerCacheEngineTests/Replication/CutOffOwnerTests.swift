@@ -35,7 +35,7 @@ import PeerCacheTestTraits
             }
 
             let otherKey = rows.untyped.descriptor.key(keys[1].keyBytes)
-            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 1_000_000_000)
+            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNow + .seconds(1))
             #expect(await OwnerLocks(cache: rows.untyped).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
             async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
             async let update = expectError(.peerUnreachable) { try await rows.update(key) { $0 = "former owner" } }
@@ -55,7 +55,7 @@ import PeerCacheTestTraits
             let routing = owner.cluster.table.routing
             let number = try #require((0..<1_000).first { routing.isOwned(cache.descriptor.hash($0.keyBytes)) })
             try await Self.rows(owner).set(number, "old")
-            let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
+            let deadline = ClusterClock.monotonicNow + .seconds(20)
             let locked = try #require(
                 await LockedKeys.retrying {
                     try await LockedKeys([cache.descriptor.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)

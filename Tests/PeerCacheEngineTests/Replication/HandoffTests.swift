@@ -270,7 +270,11 @@ import PeerCacheTestTraits
                 let canTransfer = { () async -> Bool in
                     let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0)
                     let digest = peers[0].cluster.table.routing.digest
-                    return await peers[0].engine.replicator.send(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
+                    return await peers[0].engine.replicator.send(
+                        .pull(pull, since: .zero, placement: digest),
+                        of: peers[1].cluster.me,
+                        call: 0
+                    )
                         != .noCopy
                 }
                 if isOwnedByOther {

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         var effects: [GossipMachine.Effect] = []
         let older = machine.snapshot()
         let other = MemberRecord(id: PeerID(high: 7, low: 7), address: PeerAddress(host: "127.0.0.1", port: 2))
-        let now = Instant(nanoseconds: 0, hlc: peer.cluster.clock.reading())
+        let now = Instant(monotonic: .zero, reading: peer.cluster.clock.reading())
         machine.handle(.connection(GossipMachine.inbound(1), .established(other)), now: now, into: &effects)
         let newer = machine.snapshot()
         #expect(older.version < newer.version)

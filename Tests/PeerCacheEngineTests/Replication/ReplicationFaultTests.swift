@@ -173,7 +173,7 @@ import PeerCacheTestTraits
             }
         }
         let discovery = SlowDiscovery()
-        let started = ClusterClock.monotonicNanoseconds
+        let started = ClusterClock.monotonicNow
         try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { first in
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
@@ -183,7 +183,7 @@ import PeerCacheTestTraits
                 // The first peer must still be waiting for discovery, unless the machine is so busy that discovery has timed out.
                 #expect(
                     !first.cluster.lifecycle.hasJoined
-                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchTimeout
+                        || (ClusterClock.monotonicNow - started).duration >= GossipConfiguration().searchTimeout
                 )
                 discovery.answer.withLock { $0 = seeds }
                 try await eventually("the first peer serves") { first.cluster.lifecycle.hasJoined }
@@ -385,7 +385,7 @@ import PeerCacheTestTraits
                 let isFull = Lock(false)
                 try await eventually("the table is full") {
                     for _ in 0..<16 {
-                        connection.call(nowNanoseconds: .max / 2, deadlineNanoseconds: .max) { answer in
+                        connection.call(now: MonotonicTime(nanoseconds: .max / 2), deadline: .distantFuture) { answer in
                             if case .unanswered(.overloaded) = answer {
                                 isFull.withLock { $0 = true }
                             }

@@ -76,7 +76,7 @@ import PeerCacheTestTraits
             // The first request may already have left the queue to wait for the lock. To be sure that the queue overflows, send two more
             // requests than the queue holds.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
-                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .max) {
+                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .distantFuture) {
                     if $0 == nil {
                         done()
                     }
@@ -126,8 +126,8 @@ import PeerCacheTestTraits
             default:
                 [UInt8]()
             }
-        let now = ClusterClock.monotonicNanoseconds
-        connection.call(nowNanoseconds: now, deadlineNanoseconds: now + 30_000_000_000, completion: completion) { id, frames in
+        let now = ClusterClock.monotonicNow
+        connection.call(now: now, deadline: now + .seconds(30), completion: completion) { id, frames in
             value.withUnsafeBytes { value in
                 var request = WireRequest(kind: kind, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id

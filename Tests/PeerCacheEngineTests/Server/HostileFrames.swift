@@ -61,7 +61,9 @@ struct HostileFrames {
     }
 
     private mutating func payload(_ draw: UInt64) -> [UInt8] {
-        var payload = SampleFrame.payload(of: messages(), hlc: random.next() % 4 == 0 ? samples.number(using: &random) : 0)
+        let frameMessages = messages()
+        let rawReading = random.next() % 4 == 0 ? samples.number(using: &random) : 0
+        var payload = SampleFrame.payload(of: frameMessages, reading: ClockReading(rawValue: rawReading))
         switch draw {
         case 1..<32:
             return payload  // A valid frame with extreme field values.
@@ -129,7 +131,7 @@ struct HostileFrames {
 
     private func closesConnection(_ payload: [UInt8]) -> Bool {
         // A frame also ends the connection if its clock reading is years in the future.
-        if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock >> 57 > 0 {
+        if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock.rawValue >> 57 > 0 {
             return true
         }
         guard case .success(let messages) = SampleFrame.decode(payload, with: decoder) else { return true }

@@ -181,7 +181,7 @@ import PeerCacheTestTraits
             for message in forbidden {
                 #expect(try await sendAsObserver([message, .request(request(.readClock, id: 9))], port: port) == .closed, "\(message)")
             }
-            let allowed: [OwnedMessage] = [.gossip(.digest(TableDigest(low: 0, high: 0, cutoff: 0))), .gossip(.fetch([victim]))]
+            let allowed: [OwnedMessage] = [.gossip(.digest(TableDigest(low: 0, high: 0, cutoff: .zero))), .gossip(.fetch([victim]))]
             #expect(try await sendAsObserver(allowed + [.request(request(.readClock, id: 9))], port: port) == .answered(.ok))
             #expect(peers[0].snapshot().members.allSatisfy { $0.status == "alive" })
             #expect(peers[0].snapshot().memberCount == 2)

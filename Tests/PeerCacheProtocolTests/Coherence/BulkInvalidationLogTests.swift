@@ -7,13 +7,13 @@ import Testing
 
 @Suite(.parallel) struct BulkInvalidationLogTests {
     private func records(_ clocks: Range<UInt64>) -> [TagRemovalRecord] {
-        clocks.map { .init(tag: HashedTag(rawValue: $0), clock: $0) }
+        clocks.map { .init(tag: HashedTag(rawValue: $0), clock: ClockReading(rawValue: $0)) }
     }
 
     @Test func confirmationListsOnlyLaterEvents() throws {
         var log = BulkInvalidationLog(position: 100)
         log.recordLoss(of: [Slot.all[1]])
-        log.recordClear(of: [1], through: 50)
+        log.recordClear(of: [1], through: ClockReading(rawValue: 50))
         log.recordRemovals(records(1..<2), in: [2])
         let middle = log.position
         log.recordLoss(of: [Slot.all[2]])
@@ -21,7 +21,7 @@ import Testing
 
         let all = log.confirmation(after: 100, number: 3)
         #expect(all.lostSlots.slots == Array(Slot.all[1...2]))
-        #expect(all.removals.map(\.clearedThrough) == [50, 0])
+        #expect(all.removals.map(\.clearedThrough.rawValue) == [50, 0])
         #expect(try all.bytes.withUnsafeBytes { try NearConfirmation($0) } == all)
         let later = log.confirmation(after: middle, number: 3)
         #expect(later.lostSlots.slots == [Slot.all[2]])

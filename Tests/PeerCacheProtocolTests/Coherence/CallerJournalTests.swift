@@ -9,7 +9,7 @@ import PeerCacheTestTraits
     private let other = PeerID(high: 2, low: 2)
 
     private func entry(_ key: UInt8, _ clock: UInt64) -> CallerJournal.Entry {
-        .init(cache: CacheIndex(1), key: [key], stamp: Stamp(clock: clock, origin: 1))
+        .init(cache: CacheIndex(1), key: [key], stamp: Stamp(clock: ClockReading(rawValue: clock), origin: 1))
     }
 
     @Test func entriesStayUntilReplicatedOrTakenForReplay() {
@@ -20,7 +20,7 @@ import PeerCacheTestTraits
         _ = journal.record(entry(9, 2), at: other)
         #expect(journal.count == 6)
         #expect(journal.owners(after: nil) == [owner, other])
-        journal.removeReplicated(through: 3, by: owner)
+        journal.removeReplicated(through: ClockReading(rawValue: 3), by: owner)
         #expect(journal.count == 3)
         let taken = journal.take(of: owner)
         let again = journal.take(of: owner)
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
         var results = [
             journal.record(entry(1, 1), at: owner), journal.record(entry(2, 2), at: other), journal.record(entry(3, 3), at: owner),
         ]
-        journal.removeReplicated(through: 1, by: owner)
+        journal.removeReplicated(through: ClockReading(rawValue: 1), by: owner)
         results.append(journal.record(entry(3, 3), at: owner))
         #expect(results == [true, true, false, true])
         var small = CallerJournal(countMax: 100, bytesMax: 130)

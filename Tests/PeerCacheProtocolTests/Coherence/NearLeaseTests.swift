@@ -6,15 +6,15 @@ import Testing
 @testable import PeerCacheProtocol
 
 @Suite(.parallel) struct NearLeaseTests {
-    private func read(_ lease: inout NearLease, at now: UInt64, key: [UInt8] = [1], cache: [UInt8] = [9]) {
-        key.withUnsafeBytes { lease.recordRead(of: $0, in: cache, clock: 5, now: now) }
+    private func read(_ lease: inout NearLease, at now: Int64, key: [UInt8] = [1], cache: [UInt8] = [9]) {
+        key.withUnsafeBytes { lease.recordRead(of: $0, in: cache, clock: ClockReading(rawValue: 5), now: MonotonicTime(milliseconds: now)) }
     }
 
     /// Returns the times at which renewals are sent if each one is confirmed immediately.
-    private func renewals(_ lease: inout NearLease, from start: UInt64) -> [UInt64] {
-        var times: [UInt64] = []
+    private func renewals(_ lease: inout NearLease, from start: Int64) -> [Int64] {
+        var times: [Int64] = []
         for now in stride(from: start, to: start + 20_000, by: 100) {
-            if lease.beginRenewal(now: now, interval: 300) != nil {
+            if lease.beginRenewal(now: MonotonicTime(milliseconds: now), interval: .milliseconds(300)) != nil {
                 times.append(now)
             }
             lease.finish(.confirmed(position: 1))
@@ -24,18 +24,18 @@ import Testing
 
     @Test func confirmationCountsFromTheRequest() {
         var lease = NearLease()
-        #expect(lease.beginRenewal(now: 1000, interval: 300) == nil)
+        #expect(lease.beginRenewal(now: MonotonicTime(milliseconds: 1000), interval: .milliseconds(300)) == nil)
         for _ in 0..<5 {
             read(&lease, at: 1000)
         }
-        #expect(lease.beginRenewal(now: 1000, interval: 300)?.position == 0)
-        #expect(lease.beginRenewal(now: 3000, interval: 300) == nil)
-        #expect(lease.confirmedAt == 0)
+        #expect(lease.beginRenewal(now: MonotonicTime(milliseconds: 1000), interval: .milliseconds(300))?.position == 0)
+        #expect(lease.beginRenewal(now: MonotonicTime(milliseconds: 3000), interval: .milliseconds(300)) == nil)
+        #expect(lease.confirmedAt == nil)
         lease.finish(.confirmed(position: 7))
-        #expect(lease.confirmedAt == 1000)
-        #expect(lease.beginRenewal(now: 3000, interval: 300) == NearRenewal(position: 7))
+        #expect(lease.confirmedAt == MonotonicTime(milliseconds: 1000))
+        #expect(lease.beginRenewal(now: MonotonicTime(milliseconds: 3000), interval: .milliseconds(300)) == NearRenewal(position: 7))
         lease.finish(.failed)
-        #expect(lease.confirmedAt == 1000)
+        #expect(lease.confirmedAt == MonotonicTime(milliseconds: 1000))
     }
 
     @Test func renewalsStopSoonerAfterFewReads() {
@@ -51,12 +51,12 @@ import Testing
     @Test(arguments: [1, WireLimits.keyBytesMax]) func fullRenewalIsSentEarlyAndFitsInAFrame(keyBytes: Int) throws {
         var lease = NearLease()
         read(&lease, at: 1000)
-        _ = lease.beginRenewal(now: 1000, interval: 300)
+        _ = lease.beginRenewal(now: MonotonicTime(milliseconds: 1000), interval: .milliseconds(300))
         lease.finish(.failed)
         for count in 0..<10_000 {
             read(&lease, at: 1000, key: Array(repeating: 1, count: keyBytes), cache: [UInt8(count % 3)])
         }
-        let early = lease.beginRenewal(now: 1100, interval: 300)
+        let early = lease.beginRenewal(now: MonotonicTime(milliseconds: 1100), interval: .milliseconds(300))
         let renewal = try #require(early)
         #expect(renewal.reads.count == 3)
         #expect(renewal.bytes.count < WireLimits.chunkBytes)
@@ -64,7 +64,9 @@ import Testing
     }
 
     @Test func renewalWithInconsistentReadsIsRejected() {
-        let renewal = NearRenewal(reads: [.init(cache: [9], keys: [1, 0, 7], clocks: [1, 2])])
+        let renewal = NearRenewal(reads: [
+            .init(cache: [9], keys: [1, 0, 7], clocks: [ClockReading(rawValue: 1), ClockReading(rawValue: 2)])
+        ])
         #expect(throws: WireError.self) { try renewal.bytes.withUnsafeBytes { try NearRenewal($0) } }
     }
 }

@@ -10,10 +10,10 @@ import PeerCacheTestTraits
     private func comparisons(isReloading: Bool) -> Int {
         let me = PeerID(high: 1, low: 1)
         let other = PeerID(high: 2, low: 2)
-        var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000)
+        var machine = EverywhereMachine(name: "settings", refreshInterval: .milliseconds(60_000))
         var count = 0
         machine.updateMembers(digest: 1) { .init(me: me, others: [other], electable: [me], digest: 1) }
-        _ = machine.accept(Stamp(clock: 1, origin: 1))
+        _ = machine.accept(Stamp(clock: ClockReading(rawValue: 1), origin: 1))
         if isReloading {
             _ = machine.reload()
         }

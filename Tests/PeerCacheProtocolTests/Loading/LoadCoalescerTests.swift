@@ -9,7 +9,7 @@ import PeerCacheTestTraits
     let key = LoadKey(cache: 1, bytes: [7])
 
     private func stamp(_ clock: UInt64) -> Stamp {
-        Stamp(clock: clock, origin: 1)
+        Stamp(clock: ClockReading(rawValue: clock), origin: 1)
     }
 
     private mutating func miss(_ waiter: WaiterID, lease: UInt64, latestKnown known: UInt64 = 0, key: LoadKey? = nil) {

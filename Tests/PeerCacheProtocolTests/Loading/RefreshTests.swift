@@ -12,7 +12,7 @@ import PeerCacheTestTraits
     let key = LoadKey(cache: 1, bytes: [7], hash: 7)
 
     private func stamp(_ clock: UInt64) -> Stamp {
-        Stamp(clock: clock, origin: 1)
+        Stamp(clock: ClockReading(rawValue: clock), origin: 1)
     }
 
     private mutating func handle(_ input: LoadCoalescer.Input) {
@@ -151,15 +151,15 @@ import PeerCacheTestTraits
         let start: UInt64 = 1_700_000_000_000
         var due = [Int](repeating: 0, count: 101)
         for key in 0..<10_000 as Range<UInt64> {
-            let stamp = Stamp(clock: (start + key / 10) << 16 | key % 10, origin: 1)
+            let stamp = Stamp(clock: ClockReading(rawValue: (start + key / 10) << 16 | key % 10), origin: 1)
             let hash = key &* 0x9E37_79B9_7F4A_7C15
             let first = (0...100).first { percent in
                 let age = UInt64(percent) * ttl / 100
                 return point.isReached(
                     hash: hash,
                     stamp: stamp,
-                    leftMilliseconds: ttl - age,
-                    nowMilliseconds: stamp.milliseconds + age
+                    timeLeft: TimeToLive(milliseconds: ttl - age),
+                    now: WallTime(milliseconds: stamp.time.milliseconds + age)
                 )
             }
             due[first ?? 0] += 1
@@ -168,7 +168,7 @@ import PeerCacheTestTraits
         #expect(due[91...].allSatisfy { $0 == 0 })
         #expect(due[81...90].allSatisfy { 800...1_200 ~= $0 }, "\(due[80...90])")
         #expect(
-            !point.isReached(hash: 1, stamp: .zero, leftMilliseconds: nil, nowMilliseconds: start),
+            !point.isReached(hash: 1, stamp: .zero, timeLeft: nil, now: WallTime(milliseconds: start)),
             "an entry without a TTL is never refreshed"
         )
     }

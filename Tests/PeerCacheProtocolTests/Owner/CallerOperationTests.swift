@@ -6,25 +6,26 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct CallerOperationTests {
     private static let one = PeerID(high: 0, low: 1)
     private static let two = PeerID(high: 0, low: 2)
-    private static let second: Int64 = 1_000_000_000
+    private static let second = TimeSpan.seconds(1)
+    private static let start = MonotonicTime(nanoseconds: 5)
 
     /// Drives an operation with a manual clock. The test decides whether each wait succeeds or times out.
     private final class Bench {
         var operation: CallerOperation
         var owner: PeerID? = CallerOperationTests.one
-        var now: Int64 = 5
+        var now = CallerOperationTests.start
 
         init(_ kind: CallerOperation.Kind) {
-            operation = CallerOperation(kind, timeout: 2 * CallerOperationTests.second, now: 5)
+            operation = CallerOperation(kind, timeout: .seconds(2), now: CallerOperationTests.start)
         }
 
-        func next(_ event: CallerOperation.Event, after nanoseconds: Int64 = 0) -> CallerOperation.Step {
-            now += nanoseconds
+        func next(_ event: CallerOperation.Event, after delay: TimeSpan = .zero) -> CallerOperation.Step {
+            now += delay
             return operation.next(after: event, owner: owner, now: now)
         }
     }
 
-    private func nanoseconds(_ step: CallerOperation.Step) -> Int64? {
+    private func waitTime(_ step: CallerOperation.Step) -> TimeSpan? {
         guard case .wait(_, let time) = step else { return nil }
         return time
     }
@@ -32,15 +33,15 @@ import PeerCacheTestTraits
     @Test func writeWaitsForSuccessorAndIsResent() {
         let bench = Bench(.write)
         #expect(bench.next(.started) == .send(Self.one))
-        #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, timeout: .seconds(2)))
         bench.owner = Self.two
         #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .send(Self.two))
-        #expect(bench.next(.refused(hasSamePlacement: true)) == .wait(for: nil, nanoseconds: 50_000_000))
-        #expect(bench.next(.waited(wasSignalled: false), after: 50_000_000) == .send(Self.two))
+        #expect(bench.next(.refused(hasSamePlacement: true)) == .wait(for: nil, timeout: .milliseconds(50)))
+        #expect(bench.next(.waited(wasSignalled: false), after: .milliseconds(50)) == .send(Self.two))
         #expect(bench.operation.isAmbiguous)
         // All waits share one deadline.
-        #expect(bench.next(.unanswered(.unreachable)) == .wait(for: Self.two, nanoseconds: 950_000_000))
-        #expect(bench.next(.waited(wasSignalled: false), after: 950_000_000) == .fail)
+        #expect(bench.next(.unanswered(.unreachable)) == .wait(for: Self.two, timeout: .milliseconds(950)))
+        #expect(bench.next(.waited(wasSignalled: false), after: .milliseconds(950)) == .fail)
     }
 
     /// The deadline must not restart after a slow rejection or a placement change. Otherwise, a call could take 45 seconds.
@@ -49,17 +50,17 @@ import PeerCacheTestTraits
         let bench = Bench(kind)
         var step = bench.next(.started)
         var lastRequestAt = bench.now
-        while step != .load, step != .fail, bench.now < 60 * Self.second {
-            if let time = nanoseconds(step) {
+        while step != .load, step != .fail, bench.now < MonotonicTime(milliseconds: 60_000) {
+            if let time = waitTime(step) {
                 step = bench.next(.waited(wasSignalled: placementChanges), after: time)
             } else {
                 lastRequestAt = bench.now
-                step = bench.next(.refused(hasSamePlacement: true), after: 400_000_000)
+                step = bench.next(.refused(hasSamePlacement: true), after: .milliseconds(400))
             }
         }
         #expect(lastRequestAt < bench.operation.deadline)
         #expect(bench.now >= bench.operation.deadline)
-        #expect(bench.operation.deadline == 5 + 2 * Self.second)
+        #expect(bench.operation.deadline == Self.start + .seconds(2))
     }
 
     @Test func peerThatIsNotAuthoritativeLoadsOrFailsAtOnce() {
@@ -72,7 +73,7 @@ import PeerCacheTestTraits
         _ = bench.next(.started)
         _ = bench.next(.unanswered(.closed))
         #expect(bench.next(.waited(wasSignalled: false)) == .readReplicas(of: Self.one))
-        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .wait(for: Self.one, timeout: .seconds(2)))
         bench.owner = Self.two
         #expect(bench.next(.waited(wasSignalled: true), after: Self.second) == .send(Self.two))
         #expect(bench.next(.refused(hasSamePlacement: true), after: Self.second) == .load)
@@ -82,7 +83,7 @@ import PeerCacheTestTraits
         let bench = Bench(.write)
         _ = bench.next(.started)
         _ = bench.next(.unanswered(.unreachable))
-        #expect(bench.next(.waited(wasSignalled: false), after: 2 * Self.second) == .fail)
+        #expect(bench.next(.waited(wasSignalled: false), after: .seconds(2)) == .fail)
         #expect(!bench.operation.isAmbiguous)
     }
 
@@ -92,9 +93,9 @@ import PeerCacheTestTraits
         for bench in [early, late] {
             _ = bench.next(.started)
         }
-        #expect(early.next(.unanswered(.timedOut, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
+        #expect(early.next(.unanswered(.timedOut, mayHaveWritten: true), after: Self.second) == .wait(for: nil, timeout: .seconds(1)))
         #expect(early.next(.waited(wasSignalled: true)) == .send(Self.one))
-        #expect(late.next(.unanswered(.timedOut, mayHaveWritten: true), after: 2 * Self.second) == .fail)
+        #expect(late.next(.unanswered(.timedOut, mayHaveWritten: true), after: .seconds(2)) == .fail)
     }
 
     /// A write may crash the peer that receives it. With unlimited retries, such a write could crash every peer in the cluster.
@@ -102,7 +103,7 @@ import PeerCacheTestTraits
         let bench = Bench(.write)
         _ = bench.next(.started)
         for _ in 0..<2 {
-            #expect(nanoseconds(bench.next(.unanswered(.closed, mayHaveWritten: true))) != nil)
+            #expect(waitTime(bench.next(.unanswered(.closed, mayHaveWritten: true))) != nil)
             #expect(bench.next(.waited(wasSignalled: true)) == .send(Self.one))
         }
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .fail)
@@ -113,7 +114,7 @@ import PeerCacheTestTraits
             let bench = Bench(.update)
             _ = bench.next(.started)
             // The update's read has no side effects, so it can be retried.
-            #expect(nanoseconds(bench.next(.unanswered(failure))) != nil)
+            #expect(waitTime(bench.next(.unanswered(failure))) != nil)
             #expect(bench.next(.waited(wasSignalled: true)) == .send(Self.one))
             #expect(bench.next(.unanswered(failure, mayHaveWritten: true)) == .fail)
             #expect(bench.operation.isAmbiguous)
@@ -139,10 +140,10 @@ import PeerCacheTestTraits
     @Test func readTriesReplicasAndThenWaitsForSuccessor() {
         let bench = Bench(.read(loads: true))
         #expect(bench.next(.started) == .send(Self.one))
-        #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be available")
+        #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, timeout: .zero), "another connection may be available")
         #expect(bench.next(.waited(wasSignalled: false)) == .readReplicas(of: Self.one))
-        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
-        #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .send(Self.one))
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .wait(for: Self.one, timeout: .milliseconds(300)))
+        #expect(bench.next(.waited(wasSignalled: false), after: .milliseconds(300)) == .send(Self.one))
         #expect(bench.next(.unanswered(.unreachable)) == .readReplicas(of: Self.one))
         #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .load)
     }
@@ -152,9 +153,11 @@ import PeerCacheTestTraits
             let bench = Bench(.read(loads: loads))
             _ = bench.next(.started)
             #expect(bench.next(.unanswered(.timedOut)) == .readReplicas(of: Self.one))
-            #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
+            #expect(
+                bench.next(.missedAtReplicas(wasOwnerConnected: true)) == (loads ? .load : .wait(for: nil, timeout: .milliseconds(300)))
+            )
             if !loads {
-                #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .load)
+                #expect(bench.next(.waited(wasSignalled: false), after: .milliseconds(300)) == .load)
             }
         }
         let bench = Bench(.read(loads: false))
@@ -179,12 +182,12 @@ import PeerCacheTestTraits
                         Issue.record("\(kind) continues after \(event)")
                         break
                     }
-                    if let time = nanoseconds(step) {
+                    if let time = waitTime(step) {
                         step = bench.next(.waited(wasSignalled: false), after: time)
                     } else if case .readReplicas = step {
-                        step = bench.next(.missedAtReplicas(wasOwnerConnected: true), after: 1_000_000)
+                        step = bench.next(.missedAtReplicas(wasOwnerConnected: true), after: .milliseconds(1))
                     } else {
-                        step = bench.next(event, after: 1_000_000)
+                        step = bench.next(event, after: .milliseconds(1))
                     }
                 }
             }

@@ -64,6 +64,6 @@ import PeerCacheTestTraits
     }
 
     private func stamp(_ clock: UInt64) -> Stamp {
-        Stamp(clock: clock, origin: 1)
+        Stamp(clock: ClockReading(rawValue: clock), origin: 1)
     }
 }

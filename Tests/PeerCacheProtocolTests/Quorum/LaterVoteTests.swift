@@ -29,18 +29,25 @@ import PeerCacheTestTraits
                 peer == both
                 ? VoterList(
                     voters: [both, once],
-                    since: 450,
-                    adoptedAt: 450,
+                    since: ClockReading(rawValue: 450),
+                    adoptedAt: ClockReading(rawValue: 450),
                     votedPlacements: [7, 8],
-                    votedAt: knowsFirst ? [370, 450] : [0, 450]
+                    votedAt: knowsFirst
+                        ? [ClockReading(rawValue: 370), ClockReading(rawValue: 450)] : [.zero, ClockReading(rawValue: 450)]
                 )
-                : VoterList(voters: [both, once], since: 450, adoptedAt: 450, votedPlacements: [7], votedAt: [375])
+                : VoterList(
+                    voters: [both, once],
+                    since: ClockReading(rawValue: 450),
+                    adoptedAt: ClockReading(rawValue: 450),
+                    votedPlacements: [7],
+                    votedAt: [ClockReading(rawValue: 375)]
+                )
             let older = VoterList(
                 voters: [departed, both],
-                since: 329,
-                adoptedAt: peer == both ? 329 : 0,
+                since: ClockReading(rawValue: 329),
+                adoptedAt: peer == both ? ClockReading(rawValue: 329) : .zero,
                 votedPlacements: peer == both ? [5] : [],
-                votedAt: peer == both ? [329] : [],
+                votedAt: peer == both ? [ClockReading(rawValue: 329)] : [],
                 closingPlacements: peer == both ? [8] : [7]
             )
             answer.lists = [together, older].map { OpenList(list: $0, slots: seal.slots.slots) }
@@ -49,11 +56,18 @@ import PeerCacheTestTraits
         func isFetched(knowsFirst: Bool) -> Bool {
             var machine = VoterMachine(configuration, quorumSizes: sizes, me: me)
             var effects: [VoterMachine.Effect] = []
-            machine.handle(.placement(placement, present: [both, once]), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
+            machine.handle(
+                .placement(placement, present: [both, once]),
+                now: Instant(monotonic: MonotonicTime(nanoseconds: 1), reading: ClockReading(rawValue: 1_000)),
+                into: &effects
+            )
             for round in 1...20 {
                 let calls = effects
                 effects = []
-                let now = Instant(nanoseconds: Int64(round) * 1_000_000_000, hlc: 1_000 + UInt64(round))
+                let now = Instant(
+                    monotonic: MonotonicTime(nanoseconds: Int64(round) * 1_000_000_000),
+                    reading: ClockReading(rawValue: 1_000 + UInt64(round))
+                )
                 for case .call(let id, .seal(let seal), let peer) in calls where !seal.isQuery {
                     machine.handle(.answered(id, .sealed(answer(seal, of: peer, knowsFirst: knowsFirst))), now: now, into: &effects)
                 }

@@ -16,15 +16,28 @@ import PeerCacheTestTraits
         var machine = VoterMachine(configuration, quorumSizes: sizes, me: ids[0])
         var effects: [VoterMachine.Effect] = []
         let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
-        machine.handle(.placement(placement, present: present), now: Instant(nanoseconds: 0, hlc: 1_000), into: &effects)
+        machine.handle(
+            .placement(placement, present: present),
+            now: Instant(monotonic: .zero, reading: ClockReading(rawValue: 1_000)),
+            into: &effects
+        )
         var questions = [Int](repeating: 0, count: 60)  // The number of seals in each second.
         for tick in 0..<6_000 {
-            let now = Instant(nanoseconds: Int64(tick) * 10_000_000, hlc: 1_000 + UInt64(tick))
+            let now = Instant(
+                monotonic: MonotonicTime(nanoseconds: Int64(tick) * 10_000_000),
+                reading: ClockReading(rawValue: 1_000 + UInt64(tick))
+            )
             let calls = effects
             effects = []
             for case .call(let id, .seal(let seal), _) in calls {
                 questions[tick / 100] += 1
-                let open = VoterList(voters: lost, since: 900, adoptedAt: 900, votedPlacements: [7], votedAt: [900])
+                let open = VoterList(
+                    voters: lost,
+                    since: ClockReading(rawValue: 900),
+                    adoptedAt: ClockReading(rawValue: 900),
+                    votedPlacements: [7],
+                    votedAt: [ClockReading(rawValue: 900)]
+                )
                 let answer = SealResponse(lists: seal.isQuery ? [] : [OpenList(list: open, slots: seal.slots.slots)])
                 machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
             }

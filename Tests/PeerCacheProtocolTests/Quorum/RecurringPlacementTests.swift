@@ -26,12 +26,16 @@ import PeerCacheTestTraits
             let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: digest, ranks: 3)
             var effects: [VoterMachine.Effect] = []
             let isFirst = machine.placement.isEmpty
-            machine.handle(.placement(placement, present: others), now: Instant(nanoseconds: Int64(now), hlc: now), into: &effects)
+            machine.handle(
+                .placement(placement, present: others),
+                now: Instant(monotonic: MonotonicTime(nanoseconds: Int64(now)), reading: ClockReading(rawValue: now)),
+                into: &effects
+            )
             for _ in 0..<20 {
                 let calls = effects
                 effects = []
                 now += 1_000_000
-                let now = Instant(nanoseconds: Int64(now), hlc: now)
+                let now = Instant(monotonic: MonotonicTime(nanoseconds: Int64(now)), reading: ClockReading(rawValue: now))
                 for case .call(let id, let question, _) in calls {
                     switch question {
                     case .seal(let seal) where seal.isQuery:
@@ -53,7 +57,11 @@ import PeerCacheTestTraits
         }
         var effects: [VoterMachine.Effect] = []
         let last = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 3, ranks: 3)
-        machine.handle(.placement(last, present: others), now: Instant(nanoseconds: Int64(now), hlc: now), into: &effects)
+        machine.handle(
+            .placement(last, present: others),
+            now: Instant(monotonic: MonotonicTime(nanoseconds: Int64(now)), reading: ClockReading(rawValue: now)),
+            into: &effects
+        )
         let answer = machine.answer(Seal(placement: 3, slots: SlotSet([slot])))
         let response = try #require(answer)
         let bytes = PayloadEncoder.sealAnswer(response, clearWatermarks: [])

@@ -13,11 +13,11 @@ import Testing
         var times: [SlotsSince] = []
         let slots = (0..<100).compactMap(Slot.init(index:)).shuffled(using: &random)
         for (time, slot) in slots.enumerated().shuffled(using: &random) {
-            times.insert(slot, since: UInt64(time + 1))
+            times.insert(slot, since: ClockReading(rawValue: UInt64(time + 1)))
         }
         #expect(times.count == SlotsSince.countMax, "replay: PEERCACHE_SEED=\(seed)")
         for (index, slot) in slots.enumerated() {
-            let time = UInt64(index + 1)
+            let time = ClockReading(rawValue: UInt64(index + 1))
             let reported = times[slot]
             #expect(index < slots.count - SlotsSince.countMax ? reported > time : reported == time, "replay: PEERCACHE_SEED=\(seed)")
         }
@@ -40,16 +40,20 @@ import Testing
         configuration.slotRange = 0..<200
         let slot = try #require(configuration.slots.first { placement.peers(of: $0, copies: 3).contains(me) })
         var times: [SlotsSince] = []
-        times.insert(slot, since: 50)
+        times.insert(slot, since: ClockReading(rawValue: 50))
         for (index, other) in configuration.slots.filter({ $0 != slot }).enumerated() {
-            times.insert(other, since: 200 + UInt64(index))
+            times.insert(other, since: ClockReading(rawValue: 200 + UInt64(index)))
         }
-        #expect(times[slot] > 100)
+        #expect(times[slot] > ClockReading(rawValue: 100))
 
         func isFetched(discardedByP discarded: [SlotsSince]) -> Bool {
             var machine = VoterMachine(configuration, quorumSizes: sizes, me: me)
             var effects: [VoterMachine.Effect] = []
-            machine.handle(.placement(placement, present: Array(ids.dropFirst())), now: Instant(nanoseconds: 1, hlc: 1_000), into: &effects)
+            machine.handle(
+                .placement(placement, present: Array(ids.dropFirst())),
+                now: Instant(monotonic: MonotonicTime(nanoseconds: 1), reading: ClockReading(rawValue: 1_000)),
+                into: &effects
+            )
             for round in 1...20 {
                 let calls = effects
                 effects = []
@@ -57,13 +61,16 @@ import Testing
                     var answer = SealResponse(discardTimes: peer == p ? discarded : [])
                     let list = VoterList(
                         voters: Array(ids.dropFirst()),
-                        since: 100,
-                        adoptedAt: 100,
+                        since: ClockReading(rawValue: 100),
+                        adoptedAt: ClockReading(rawValue: 100),
                         votedPlacements: [peer == p ? 7 : 6],
-                        votedAt: [100]
+                        votedAt: [ClockReading(rawValue: 100)]
                     )
                     answer.lists = [OpenList(list: list, slots: [slot])]
-                    let now = Instant(nanoseconds: Int64(round) * 1_000_000_000, hlc: 1_000 + UInt64(round))
+                    let now = Instant(
+                        monotonic: MonotonicTime(nanoseconds: Int64(round) * 1_000_000_000),
+                        reading: ClockReading(rawValue: 1_000 + UInt64(round))
+                    )
                     machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
                 }
                 for case .call(_, .pull(let request), _) in effects where request.slots.contains(slot) {

@@ -66,7 +66,7 @@ import PeerCacheTestTraits
     /// One peer's wall clock is ahead. The other peers adopt that peer's clock reading, so the entry expires for them too.
     @Test func entryExpiresOnAllPeersOnceOneSeesItExpired() throws {
         var stage = try stage(nil, offsets: [2_000, 0, 0])
-        stage.set(2, at: a, asking: [a, b], reaching: [a, b, c], ttlMilliseconds: 1_024)
+        stage.set(2, at: a, asking: [a, b], reaching: [a, b, c], ttl: 1_024)
         #expect(stage.get(at: b, from: [b, c]) == .hit(2))
         stage.advance(1_200)
         #expect(stage.get(at: a, from: [b, c]) == .miss)

@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         mutating func handle(_ input: VoterMachine.Input) {
             var effects: [VoterMachine.Effect] = []
             clock += 1
-            machine.handle(input, now: Instant(nanoseconds: 0, hlc: clock), into: &effects)
+            machine.handle(input, now: Instant(monotonic: .zero, reading: ClockReading(rawValue: clock)), into: &effects)
             for case .call(let id, .seal(let seal), let peer) in effects {
                 calls.append((id, seal, peer))
             }

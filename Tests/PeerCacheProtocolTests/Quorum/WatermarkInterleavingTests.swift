@@ -31,7 +31,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [false, true]) func expiryRaisesWatermark(isSwept: Bool) throws {
         var stage = try stage()
-        stage.set(2, at: a, asking: [a, b], ttlMilliseconds: 1_024)
+        stage.set(2, at: a, asking: [a, b], ttl: 1_024)
         stage.lose()
         stage.advance(2_000, isSwept ? [a, b, c] : [])
         #expect(stage.get(at: c, from: [a, c]) == .miss)

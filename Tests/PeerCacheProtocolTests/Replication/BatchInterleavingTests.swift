@@ -86,9 +86,13 @@ import Testing
         var former = HybridLogicalClock()
         var next = HybridLogicalClock()
         let wall = StoreFixture.milliseconds
-        let before = Stamp(clock: former.nextReading(above: 0, wallMilliseconds: wall + 400), origin: 2)
-        _ = next.merge(former.reading(wallMilliseconds: wall + 400), wallMilliseconds: wall, offsetMillisecondsMax: 10_000)
-        let after = Stamp(clock: next.nextReading(above: 0, wallMilliseconds: wall + 1), origin: 1)
+        let before = Stamp(clock: former.nextReading(above: .zero, at: WallTime(milliseconds: wall + 400)), origin: 2)
+        _ = next.merge(
+            former.reading(at: WallTime(milliseconds: wall + 400)),
+            at: WallTime(milliseconds: wall),
+            offsetMax: .milliseconds(10_000)
+        )
+        let after = Stamp(clock: next.nextReading(above: .zero, at: WallTime(milliseconds: wall + 1)), origin: 1)
         target.apply(key, after)
         #expect(target.apply(key, before) == .superseded)
     }

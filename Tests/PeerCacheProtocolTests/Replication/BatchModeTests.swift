@@ -72,7 +72,7 @@ import Testing
             source.apply(neighbour(number), stamp(20), ttl: .seconds(1))
         }
         source.apply(neighbour(count), stamp(5))
-        try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: 100))
+        try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: TickSpan(ticks: 100)))
         #expect(target.storedInfo(neighbour(0)) == nil)
         #expect(target.storedInfo(neighbour(count))?.stamp == stamp(5))
     }

@@ -63,7 +63,12 @@ struct MachineCluster {
     mutating func handle(_ input: ReplicaMachine.Input, at peer: Int) {
         var effects: [ReplicaMachine.Effect] = []
         now += 1_000
-        machines[peer].handle(input, now: Instant(nanoseconds: now, hlc: UInt64(now)), isEmpty: { _ in false }, into: &effects)
+        machines[peer].handle(
+            input,
+            now: Instant(monotonic: MonotonicTime(nanoseconds: now), reading: ClockReading(rawValue: UInt64(now))),
+            isEmpty: { _ in false },
+            into: &effects
+        )
         perform(effects, at: peer)
     }
 
@@ -87,7 +92,7 @@ struct MachineCluster {
     /// Builds a placement of the peers in `placed`, and delivers it to those peers and to the peers in `leaving`. Peers with higher numbers
     /// have later start times.
     mutating func setPlacement(_ placed: [Int], leaving: [Int] = [], voters: Int = 0) throws {
-        let members = placed.map { PlacementMember(id: ids[$0], started: UInt64($0 + 1)) }
+        let members = placed.map { PlacementMember(id: ids[$0], started: ClockReading(rawValue: UInt64($0 + 1))) }
         let present = (placed + leaving).sorted()
         placement = try Placement.build(members: members, digest: placement.digest + 1, ranks: 7)
         for peer in present {

@@ -5,7 +5,10 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct OwnershipLeaseTests {
-    private static let second: Int64 = 1_000_000_000
+    /// Returns the time that is a number of seconds after the start of a test.
+    private static func second(_ count: Int64) -> MonotonicTime {
+        MonotonicTime.zero + .seconds(count)
+    }
 
     private func id(_ number: Int) -> PeerID {
         PeerID(high: UInt64(number), low: UInt64(number))
@@ -24,18 +27,18 @@ import PeerCacheTestTraits
 
     private func joined(_ me: Int, of count: Int) -> OwnershipLease {
         var lease = OwnershipLease(me: id(me), duration: .seconds(3), writeDuration: .milliseconds(500), isolationTimeout: .seconds(30))
-        lease.update(view(count), now: 0)
+        lease.update(view(count), now: .zero)
         #expect(lease.status == .lapsed, "a peer that is still searching is not authoritative")
-        lease.join(now: 0)
+        lease.join(now: .zero)
         #expect(lease.status == .held)
         return lease
     }
 
     private func renew(_ lease: inout OwnershipLease, by voters: [Int], during seconds: ClosedRange<Int64>) {
         for second in seconds {
-            lease.tick(now: second * Self.second)
+            lease.tick(now: Self.second(second))
             for voter in voters {
-                lease.renew(by: id(voter), sentAt: second * Self.second, now: second * Self.second)
+                lease.renew(by: id(voter), sentAt: Self.second(second), now: Self.second(second))
             }
         }
     }
@@ -53,23 +56,23 @@ import PeerCacheTestTraits
     @Test(arguments: [(count: 3, milliseconds: 500 as Int64), (5, 500), (2, 3_000)])
     func writesNeedRecentRenewalExceptInClusterOfTwo(_ test: (count: Int, milliseconds: Int64)) throws {
         var lease = joined(test.count, of: test.count)
-        #expect(lease.writableUntil < 0, "the machine has not seen the lease yet")
+        #expect(lease.writableUntil < .zero, "the machine has not seen the lease yet")
         lease.acknowledge(try #require(lease.pendingChange))
         renew(&lease, by: Array(1..<test.count), during: 1...2)
-        #expect(lease.validUntil == 5 * Self.second)
-        #expect(lease.writableUntil == 2 * Self.second + test.milliseconds * 1_000_000)
+        #expect(lease.validUntil == Self.second(5))
+        #expect(lease.writableUntil == Self.second(2) + .milliseconds(test.milliseconds))
     }
 
     @Test func renewalCountsFromWhenItWasSent() {
         var lease = joined(3, of: 3)
-        lease.renew(by: id(1), sentAt: Self.second, now: 10 * Self.second)
+        lease.renew(by: id(1), sentAt: Self.second(1), now: Self.second(10))
         #expect(lease.status == .lapsed)
     }
 
     @Test func pauseIsNoticedEvenIfFirstEventIsRenewal() {
         var lease = joined(3, of: 3)
         let generation = lease.generation
-        lease.renew(by: id(1), sentAt: 10 * Self.second, now: 10 * Self.second)
+        lease.renew(by: id(1), sentAt: Self.second(10), now: Self.second(10))
         #expect(lease.status == .held)
         #expect(lease.generation > generation)
     }
@@ -77,37 +80,37 @@ import PeerCacheTestTraits
     @Test(arguments: [false, true]) func timeWithoutAPartnerExcludesPauses(isSuspended: Bool) {
         var lease = joined(2, of: 2)
         renew(&lease, by: [1], during: 1...2)
-        #expect(lease.lostPartner(now: 2 * Self.second) == nil)
+        #expect(lease.lostPartner(now: Self.second(2)) == nil)
         renew(&lease, by: [], during: 3...7)
-        #expect(lease.lostPartner(now: 7 * Self.second)?.unresponsiveFor == 5 * Self.second)
-        let resumedAt = (isSuspended ? 8 : 30) * Self.second
+        #expect(lease.lostPartner(now: Self.second(7))?.unresponsiveFor == .seconds(5))
+        let resumedAt = Self.second(isSuspended ? 8 : 30)
         if isSuspended {
-            lease.discardRenewals(suspendedFor: 20 * Self.second, now: resumedAt)
+            lease.discardRenewals(suspendedFor: .seconds(20), now: resumedAt)
         }
-        #expect(lease.lostPartner(now: resumedAt)?.unresponsiveFor == 0)
+        #expect(lease.lostPartner(now: resumedAt)?.unresponsiveFor == TimeSpan.zero)
         lease.tick(now: resumedAt)
-        #expect(lease.lostPartner(now: resumedAt + Self.second)?.unresponsiveFor == Self.second)
+        #expect(lease.lostPartner(now: resumedAt + .seconds(1))?.unresponsiveFor == .seconds(1))
     }
 
     @Test func minorityContinuesOnlyAfterIsolationTimeout() {
         var lease = joined(1, of: 3)
-        lease.update(view(3, departed: [2, 3]), now: 8 * Self.second)
+        lease.update(view(3, departed: [2, 3]), now: Self.second(8))
         renew(&lease, by: [], during: 9...37)
         #expect(lease.status == .lapsed)
-        lease.tick(now: 38 * Self.second)
+        lease.tick(now: Self.second(38))
         #expect(lease.status == .heldInIsolation)
     }
 
     @Test func newcomersDoNotMakeMinorityAuthoritative() {
         var lease = joined(1, of: 3)
-        lease.update(view(6, departed: [2, 3]), now: 8 * Self.second)
+        lease.update(view(6, departed: [2, 3]), now: Self.second(8))
         renew(&lease, by: [4, 5, 6], during: 9...20)
         #expect(lease.status == .lapsed)
     }
 
     @Test(arguments: [nil, DeathCause.crashed, .replaced]) func membersThatAreKnownToBeGoneDoNotCount(cause: DeathCause?) {
         var lease = joined(3, of: 3)
-        lease.update(view(3, departed: [1, 2], cause: cause), now: Self.second)
+        lease.update(view(3, departed: [1, 2], cause: cause), now: Self.second(1))
         renew(&lease, by: [], during: 2...10)
         #expect(lease.status == .held)
         #expect(lease.generation == 1)
@@ -116,17 +119,17 @@ import PeerCacheTestTraits
     @Test func majorityStopsCountingUnresponsiveMembers() {
         var lease = joined(5, of: 5)
         renew(&lease, by: [3, 4], during: 1...8)
-        lease.update(view(5, departed: [1, 2]), now: 8 * Self.second)
+        lease.update(view(5, departed: [1, 2]), now: Self.second(8))
         renew(&lease, by: [4], during: 9...20)
         #expect(lease.status == .held)
     }
 
     @Test func membersThatThisPeerBelievesDeadCannotRenewItsLease() {
         var lease = joined(1, of: 3)
-        lease.update(view(3, departed: [2, 3]), now: 8 * Self.second)
+        lease.update(view(3, departed: [2, 3]), now: Self.second(8))
         renew(&lease, by: [2, 3], during: 9...10)
         #expect(lease.status == .lapsed)
-        lease.update(view(3), now: 10 * Self.second)
+        lease.update(view(3), now: Self.second(10))
         renew(&lease, by: [2], during: 11...11)
         #expect(lease.status == .held)
     }
@@ -135,10 +138,10 @@ import PeerCacheTestTraits
     func peerThatIsMajorityByItselfNoticesPauseBeyondIsolationTimeout(_ test: (pause: Int64, isNoticed: Bool)) throws {
         var lease = joined(1, of: 2)
         lease.acknowledge(try #require(lease.pendingChange))
-        #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed)
-        lease.tick(now: test.pause * Self.second)
+        #expect((lease.validUntil <= Self.second(test.pause)) == test.isNoticed)
+        lease.tick(now: Self.second(test.pause))
         #expect(
-            (lease.validUntil <= test.pause * Self.second) == test.isNoticed,
+            (lease.validUntil <= Self.second(test.pause)) == test.isNoticed,
             "the lease stays invalid until the machine has been notified"
         )
         let inputs = lease.pendingChange?.inputs ?? []
@@ -152,9 +155,9 @@ import PeerCacheTestTraits
     @Test func singleInstanceIsUnaffectedByPause() throws {
         var lease = joined(1, of: 1)
         lease.acknowledge(try #require(lease.pendingChange))
-        lease.discardRenewals(suspendedFor: 1_000 * Self.second, now: 1_000 * Self.second)
+        lease.discardRenewals(suspendedFor: .seconds(1_000), now: Self.second(1_000))
         #expect(lease.pendingChange == nil)
-        #expect(lease.validUntil > 1_000 * Self.second)
+        #expect(lease.validUntil > Self.second(1_000))
     }
 
     @Test func largeClusterHasBoundedVoters() {
@@ -163,7 +166,7 @@ import PeerCacheTestTraits
 
     @Test func suspensionEndsLease() {
         var lease = joined(3, of: 3)
-        lease.discardRenewals(now: 1)
+        lease.discardRenewals(now: MonotonicTime(nanoseconds: 1))
         #expect(lease.status == .lapsed)
     }
 }

@@ -302,8 +302,8 @@ import PeerCacheTestTraits
         cluster.run()
         let unmoved = try #require(cluster.slots(ownedBy: 0).first)
         let moved = try #require(cluster.slots(ownedBy: 1).first)
-        #expect(cluster.pages.compactMap { $0.modes[unmoved] } == [.mergeDiverged(since: 2)])
-        #expect(cluster.pages.compactMap { $0.modes[moved] } == [.replaceDiverged(since: 2)])
+        #expect(cluster.pages.compactMap { $0.modes[unmoved] } == [.mergeDiverged(since: ClockReading(rawValue: 2))])
+        #expect(cluster.pages.compactMap { $0.modes[moved] } == [.replaceDiverged(since: ClockReading(rawValue: 2))])
     }
 
     @Test func newOwnerFetchesFromLastOwner() throws {

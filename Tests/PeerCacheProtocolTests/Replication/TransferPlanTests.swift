@@ -7,7 +7,12 @@ import PeerCacheTestTraits
     private let me = PeerID(high: 9, low: 9)
     private let a = PeerID(high: 1, low: 1)
     private let b = PeerID(high: 2, low: 2)
-    private let lastOwner = SlotCopy(origin: 10, term: 100, isComplete: true, isLastOwner: true)
+    private let lastOwner = SlotCopy(
+        origin: ClockReading(rawValue: 10),
+        term: ClockReading(rawValue: 100),
+        isComplete: true,
+        isLastOwner: true
+    )
 
     private var blank: SlotCopy {
         var copy = SlotCopy()
@@ -16,25 +21,31 @@ import PeerCacheTestTraits
     }
 
     private func replica(rank: UInt8, term: UInt64 = 100, isStale: Bool = false) -> SlotCopy {
-        var copy = SlotCopy(origin: 10, term: term, rank: rank, isComplete: true)
+        var copy = SlotCopy(origin: ClockReading(rawValue: 10), term: ClockReading(rawValue: term), rank: rank, isComplete: true)
         copy.isStale = isStale
         copy.wasReplicaThroughout = isStale
         return copy
     }
 
     private func plan(_ own: SlotCopy, _ others: SlotCopy...) -> TransferPlan {
-        TransferPlan(takingOver: own, as: me, others: zip([a, b], others).map { ($0, $1) }, origin: 10, clock: 500)
+        TransferPlan(
+            takingOver: own,
+            as: me,
+            others: zip([a, b], others).map { ($0, $1) },
+            origin: ClockReading(rawValue: 10),
+            clock: ClockReading(rawValue: 500)
+        )
     }
 
     @Test func lastOwnerIsOnlySource() {
         let plan = plan(blank, replica(rank: 1), lastOwner)
-        #expect(plan.steps == [.init(b, .replace(keepingSince: 500))])
-        #expect(plan.result.term == 500)
-        #expect(plan.result.previousTerm == 100)
+        #expect(plan.steps == [.init(b, .replace(keepingSince: ClockReading(rawValue: 500)))])
+        #expect(plan.result.term == ClockReading(rawValue: 500))
+        #expect(plan.result.previousTerm == ClockReading(rawValue: 100))
     }
 
     @Test func staleCopyOfAnotherGroupContributesItsRemovals() {
-        var other = SlotCopy(origin: 300, term: 300, rank: 1, isComplete: true)
+        var other = SlotCopy(origin: ClockReading(rawValue: 300), term: ClockReading(rawValue: 300), rank: 1, isComplete: true)
         other.isStale = true
         #expect(plan(lastOwner, other).steps == [.init(a, .mergeRemovals)])
     }
@@ -42,41 +53,50 @@ import PeerCacheTestTraits
     @Test func dormantCopyYieldsToSuccessorButNotToPeerThatStartedAlone() {
         var own = lastOwner
         own.isDormant = true
-        let other = SlotCopy(origin: 300, term: 300, isComplete: true, isLastOwner: true)
-        #expect(plan(own, other).steps == [.init(a, .replace(keepingSince: 500))])
-        let merging = TransferPlan(takingOver: own, as: me, others: [(a, other)], origin: 10, clock: 500, startTimes: [10, 300])
-        #expect(merging.steps == [.init(a, .mergeDiverged(since: 300))])
+        let other = SlotCopy(origin: ClockReading(rawValue: 300), term: ClockReading(rawValue: 300), isComplete: true, isLastOwner: true)
+        #expect(plan(own, other).steps == [.init(a, .replace(keepingSince: ClockReading(rawValue: 500)))])
+        let merging = TransferPlan(
+            takingOver: own,
+            as: me,
+            others: [(a, other)],
+            origin: ClockReading(rawValue: 10),
+            clock: ClockReading(rawValue: 500),
+            startTimes: [ClockReading(rawValue: 10), ClockReading(rawValue: 300)]
+        )
+        #expect(merging.steps == [.init(a, .mergeDiverged(since: ClockReading(rawValue: 300)))])
     }
 
     @Test func replicasCopyAgainIfOneOfThemMissedWrite() {
         var owner = lastOwner
         owner.hasLaggingReplica = true
-        #expect(plan(blank, owner).result.previousTerm == 0)
+        #expect(plan(blank, owner).result.previousTerm == .zero)
     }
 
     @Test func lastWritesOfCrashedOwnerAreMergedFromEveryCopy() {
-        let plan = plan(replica(rank: 1), replica(rank: 2), SlotCopy(origin: 10))
-        #expect(plan.steps == [.init(a, .merge(since: 100)), .init(b, .merge(since: 100))])
-        #expect(plan.result.previousTerm == 0)
+        let plan = plan(replica(rank: 1), replica(rank: 2), SlotCopy(origin: ClockReading(rawValue: 10)))
+        #expect(plan.steps == [.init(a, .merge(since: ClockReading(rawValue: 100))), .init(b, .merge(since: ClockReading(rawValue: 100)))])
+        #expect(plan.result.previousTerm == .zero)
     }
 
     @Test func emptyCopyIsReplacedEvenIfNoCopyIsComplete() {
-        let partial = SlotCopy(origin: 10)
-        #expect(plan(blank, partial, partial).steps == [.init(a, .replace(keepingSince: 0)), .init(b, .merge(since: 0))])
+        let partial = SlotCopy(origin: ClockReading(rawValue: 10))
+        #expect(plan(blank, partial, partial).steps == [.init(a, .replace(keepingSince: .zero)), .init(b, .merge(since: .zero))])
     }
 
     @Test func copyOfLaterTermWins() {
-        #expect(plan(lastOwner, replica(rank: 2, term: 200)).steps == [.init(a, .replaceDiverged(since: 200))])
+        #expect(plan(lastOwner, replica(rank: 2, term: 200)).steps == [.init(a, .replaceDiverged(since: ClockReading(rawValue: 200)))])
     }
 
     @Test func replicaUnawareOfOrderlyHandoffStillCounts() {
         var withPreviousTerm = replica(rank: 2, term: 200)
-        withPreviousTerm.previousTerm = 100
-        #expect(plan(replica(rank: 1), withPreviousTerm).steps == [.init(a, .merge(since: 100))])
+        withPreviousTerm.previousTerm = ClockReading(rawValue: 100)
+        #expect(plan(replica(rank: 1), withPreviousTerm).steps == [.init(a, .merge(since: ClockReading(rawValue: 100)))])
     }
 
     @Test func staleCopyIsNeverBase() {
-        #expect(plan(replica(rank: 1, isStale: true), replica(rank: 2)).steps == [.init(a, .replace(keepingSince: 100))])
+        #expect(
+            plan(replica(rank: 1, isStale: true), replica(rank: 2)).steps == [.init(a, .replace(keepingSince: ClockReading(rawValue: 100)))]
+        )
         let alone = plan(replica(rank: 1, isStale: true))
         #expect(alone.steps.isEmpty)
         #expect(alone.ownCoverage == .nothing)
@@ -85,14 +105,14 @@ import PeerCacheTestTraits
     @Test func staleCopyContributesOnlyToCachesOfTheBase() {
         let stale = replica(rank: 1, isStale: true)
         #expect(plan(stale, replica(rank: 2)).ownCoverage == .base(rank: 2))
-        #expect(plan(replica(rank: 2), stale).steps == [.init(a, .mergeStale(since: 100, .base(rank: 2)))])
+        #expect(plan(replica(rank: 2), stale).steps == [.init(a, .mergeStale(since: ClockReading(rawValue: 100), .base(rank: 2)))])
     }
 
     @Test func staleReplicasOfTheLastOwnerAreMerged() {
         let coverage = StaleCoverage.replicas(ranks: [1, 2])
         let merging = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true))
         #expect(merging.ownCoverage == coverage)
-        #expect(merging.steps == [.init(a, .mergeStale(since: 0, coverage))])
+        #expect(merging.steps == [.init(a, .mergeStale(since: .zero, coverage))])
         #expect(coverage.includesCache(copies: 3, ackedBy: 2))
         #expect(!coverage.includesCache(copies: 3, ackedBy: 1))
         #expect(!coverage.includesCache(copies: 4, ackedBy: 2))
@@ -100,9 +120,9 @@ import PeerCacheTestTraits
 
     /// A replacement would suspend the watermarks that record the removals which only this peer has confirmed.
     @Test func partialCopyDoesNotReplaceCoveredStaleCopy() {
-        let merging = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true), SlotCopy(origin: 10))
-        let mode = BatchMode.mergeStale(since: 0, .replicas(ranks: [1, 2]))
-        #expect(merging.steps == [.init(b, .merge(since: 0)), .init(a, mode), .init(b, mode)])
+        let merging = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true), SlotCopy(origin: ClockReading(rawValue: 10)))
+        let mode = BatchMode.mergeStale(since: .zero, .replicas(ranks: [1, 2]))
+        #expect(merging.steps == [.init(b, .merge(since: .zero)), .init(a, mode), .init(b, mode)])
     }
 
     @Test func staleCopiesAreDiscardedIfAnotherPeerMayHaveConfirmedAWrite() {
@@ -116,25 +136,25 @@ import PeerCacheTestTraits
     }
 
     @Test func establishedGroupWinsOverLaterTerm() {
-        let younger = SlotCopy(origin: 300, term: 400, isComplete: true, isLastOwner: true)
-        #expect(plan(younger, lastOwner).steps == [.init(a, .replaceDiverged(since: 300))])
-        #expect(plan(lastOwner, younger).steps == [.init(a, .mergeDiverged(since: 300))])
+        let younger = SlotCopy(origin: ClockReading(rawValue: 300), term: ClockReading(rawValue: 400), isComplete: true, isLastOwner: true)
+        #expect(plan(younger, lastOwner).steps == [.init(a, .replaceDiverged(since: ClockReading(rawValue: 300)))])
+        #expect(plan(lastOwner, younger).steps == [.init(a, .mergeDiverged(since: ClockReading(rawValue: 300)))])
     }
 
     @Test func uncontestedOwnerKeepsItsTerm() {
         let plan = plan(lastOwner, replica(rank: 1))
         #expect(plan.steps.isEmpty)
-        #expect(plan.result.term == 100)
+        #expect(plan.result.term == ClockReading(rawValue: 100))
     }
 
     @Test func reportSurvivesEncodingAndRejectsTruncation() throws {
         var flagged = replica(rank: 3)
         flagged.isStale = true
-        flagged.previousTerm = 7
+        flagged.previousTerm = ClockReading(rawValue: 7)
         flagged.isEmpty = true
         flagged.isServing = true
         flagged.hasLaggingReplica = true
-        let report = SlotReport(origin: 10, slots: SlotSet(Slot.all)) { [nil, lastOwner, flagged][$0.index % 3] }
+        let report = SlotReport(origin: ClockReading(rawValue: 10), slots: SlotSet(Slot.all)) { [nil, lastOwner, flagged][$0.index % 3] }
         let bytes = report.bytes
         #expect(try bytes.withUnsafeBytes { try SlotReport($0) } == report)
         for count in [0, 9, 30, bytes.count - 1] {

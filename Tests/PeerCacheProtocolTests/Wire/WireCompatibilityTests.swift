@@ -139,7 +139,7 @@ import Testing
         var load = OwnedResponse(id: 1, status: .load)
         fill.lease = 5
         load.lease = 6
-        var payload = SampleFrame.payload(of: [.request(fill), .response(load)], hlc: 7)
+        var payload = SampleFrame.payload(of: [.request(fill), .response(load)], reading: ClockReading(rawValue: 7))
         var empty = Peercache__PeerFrame()
         peercache__peer_frame__init(&empty)
         let message = try #require(protobuf_c_message_unpack(empty.base.descriptor, nil, payload.count, payload))
@@ -180,13 +180,13 @@ import Testing
     @Test func encodedFrameMatchesRecordedBytes() {
         var set = OwnedRequest(kind: .set)
         set.id = 1
-        set.deadlineMilliseconds = 2
+        set.timeout = .milliseconds(2)
         set.cache = [3]
         set.fingerprint = 4
         set.key = [5]
         set.value = [6]
-        set.ttlMilliseconds = 7
-        set.stamp = Stamp(clock: 8, origin: 9)
+        set.ttl = TimeToLive(milliseconds: 7)
+        set.stamp = Stamp(clock: ClockReading(rawValue: 8), origin: 9)
         set.flags = 10
         set.placement = 11
         set.quorumCode = 12
@@ -196,16 +196,17 @@ import Testing
             key.withUnsafeBytes { WireKeys.append($0, to: &many.value) }
         }
         var response = OwnedResponse(id: 17, status: .absent)
-        response.ttlMilliseconds = 18
-        response.stamp = Stamp(clock: 19, origin: 20)
+        response.ttl = TimeToLive(milliseconds: 18)
+        response.stamp = Stamp(clock: ClockReading(rawValue: 19), origin: 20)
         response.nearNumber = 21
-        response.replicatedThrough = 22
+        response.replicatedThrough = ClockReading(rawValue: 22)
         let accusation = GossipMessage.accusation(Accusation(.vote, PeerID(high: 23, low: 24), incarnation: 25))
         let messages: [OwnedMessage] = [
-            .gossip(accusation), .invalidation(WireInvalidation(.key(hash: 26, below: Stamp(clock: 27, origin: 28)), number: 29)),
+            .gossip(accusation),
+            .invalidation(WireInvalidation(.key(hash: 26, below: Stamp(clock: ClockReading(rawValue: 27), origin: 28)), number: 29)),
             .request(set), .request(many), .response(response), .cancel(id: 30), .goodbye(.leaving),
         ]
-        let payload = SampleFrame.payload(of: messages, hlc: 31)
+        let payload = SampleFrame.payload(of: messages, reading: ClockReading(rawValue: 31))
         let hex = payload.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
         #expect(
             hex == """

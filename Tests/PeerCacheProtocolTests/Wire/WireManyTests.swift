@@ -58,11 +58,11 @@ import Testing
         if random.next() % 2 == 0 {
             return Item(index: index, value: value)
         }
-        let stamp = Stamp(clock: random.next(), origin: UInt32(truncatingIfNeeded: random.next()))
+        let stamp = Stamp(clock: ClockReading(rawValue: random.next()), origin: UInt32(truncatingIfNeeded: random.next()))
         return Item(
             index: index,
             value: value,
-            metadata: .init(stamp: stamp, ttlMilliseconds: random.next() % 2 == 0 ? nil : random.next() >> 1)
+            metadata: .init(stamp: stamp, ttl: random.next() % 2 == 0 ? nil : TimeToLive(milliseconds: random.next() >> 1))
         )
     }
 
@@ -96,7 +96,7 @@ import Testing
     @Test func decodingStopsAtFirstUnreadableItem() {
         let items = [
             Item(index: 7), Item(index: 1, value: [1, 2, 3]),
-            Item(index: 1023, value: [], metadata: .init(stamp: Stamp(clock: .max, origin: .max), ttlMilliseconds: 0)),
+            Item(index: 1023, value: [], metadata: .init(stamp: Stamp(clock: .max, origin: .max), ttl: .zero)),
         ]
         let bytes = block(items)
         #expect(bytes.count == 8 + 11 + 28)

@@ -1,3 +1,4 @@
+import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheTestTools
@@ -14,7 +15,7 @@ import Testing
         let decoder = WireDecoder()
         for _ in 0..<300 {
             let message = random.next() % 16 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
-            let payload = SampleFrame.payload(of: [message], hlc: random.next())
+            let payload = SampleFrame.payload(of: [message], reading: ClockReading(rawValue: random.next()))
             #expect(SampleFrame.decode(payload, with: decoder) == .success([message]), "PEERCACHE_SEED=\(seed)")
         }
     }
@@ -34,7 +35,7 @@ import Testing
             if random.next() % 2 == 0 {
                 messages.append(.goodbye(.leaving))
             }
-            let payload = SampleFrame.payload(of: messages, hlc: random.next())
+            let payload = SampleFrame.payload(of: messages, reading: ClockReading(rawValue: random.next()))
             #expect(SampleFrame.decode(payload) == .success(messages.inDeliveryOrder), "PEERCACHE_SEED=\(seed)")
         }
     }
@@ -59,9 +60,9 @@ import Testing
 
     @Test func maximumTimeToLiveLosesOneMillisecond() {
         var request = OwnedRequest(kind: .set)
-        request.ttlMilliseconds = .max
+        request.ttl = .max
         let decoded = SampleFrame.decode(SampleFrame.payload(of: [.request(request)]))
-        request.ttlMilliseconds = .max - 1
+        request.ttl = TimeToLive(milliseconds: .max - 1)
         #expect(decoded == .success([.request(request)]))
     }
 
@@ -74,13 +75,13 @@ import Testing
     }
 
     @Test(arguments: [0, 1, UInt64(UInt32.max), .max] as [UInt64]) func theClockIsReadWithoutDecoding(hlc: UInt64) {
-        let payload = SampleFrame.payload(of: [.cancel(id: 1)], hlc: hlc)
+        let payload = SampleFrame.payload(of: [.cancel(id: 1)], reading: ClockReading(rawValue: hlc))
         let clock = payload.withUnsafeBytes { WireDecoder.clock(of: $0) }
-        #expect(clock == hlc)
+        #expect(clock?.rawValue == hlc)
     }
 
     @Test func clockIsNilIfFrameDoesNotBeginWithIt() {
-        let payload = SampleFrame.payload(of: [.cancel(id: 1)], hlc: 5)
+        let payload = SampleFrame.payload(of: [.cancel(id: 1)], reading: ClockReading(rawValue: 5))
         let without: [[UInt8]] = [[], [0x09], Array(payload.prefix(8)), Array(payload.dropFirst(9)), [0x08] + payload.dropFirst()]
         for bytes in without {
             let clock = bytes.withUnsafeBytes { WireDecoder.clock(of: $0) }

@@ -73,7 +73,7 @@ import Testing
             let range = (from: PeerID(high: 0, low: 0), through: PeerID(high: .max, low: .max))
             return self.error(
                 of: .gossip(
-                    .summary(TableSummary(from: range.from, through: range.through, entries: entries, isComplete: true, cutoff: 0))
+                    .summary(TableSummary(from: range.from, through: range.through, entries: entries, isComplete: true, cutoff: .zero))
                 )
             )
         }

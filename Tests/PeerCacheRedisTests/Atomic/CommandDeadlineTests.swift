@@ -17,9 +17,12 @@ import PeerCacheTestTraits
     /// Checks that the last lock request did not get a new timeout. The request's deadline must be within two seconds of `start`. The
     /// exception is a request that is made when those two seconds are nearly or completely over. Such a request may still get 250 ms for
     /// one attempt.
-    private func expectLastRequest(keyCount: Int64, sharesTimeoutFrom start: Int64) throws {
+    private func expectLastRequest(keyCount: Int, sharesTimeoutFrom start: MonotonicTime) throws {
         let request = try #require(store.lockRequests.withLock { $0.last })
-        #expect(request.deadline <= max(start + 2_000_000_000, request.time + 250_000_000) + keyCount * 500_000)
+        #expect(
+            request.deadline <= max(start + TimeSpan.seconds(2), request.time + TimeSpan.milliseconds(250)) + TimeSpan.microseconds(500)
+                * keyCount
+        )
     }
 
     @Test func undeclaredKeyDoesNotRenewTheTimeout() async throws {
@@ -31,14 +34,16 @@ import PeerCacheTestTraits
         #expect(await !AtomicRunner.run(command, on: server).isError)
         let requests = store.lockRequests.withLock { $0 }
         try #require(requests.count == 2)
-        try expectLastRequest(keyCount: 3, sharesTimeoutFrom: requests[0].time + 20_000_000)
+        try expectLastRequest(keyCount: 3, sharesTimeoutFrom: requests[0].time + TimeSpan.milliseconds(20))
     }
 
     @Test func undeclaredKeysExtendLockDeadline() async throws {
         let keys = (0..<102).map { DatabaseKey(Array("\($0)".utf8), in: 0) }
-        let start = ClusterClock.monotonicNanoseconds
+        let start = ClusterClock.monotonicNow
         #expect(await !AtomicRunner.run(script(using: keys), on: server).isError)
-        #expect(try #require(store.lockRequests.withLock { $0.last }).deadline >= start + 2_000_000_000 + 100 * 20_000_000)
+        #expect(
+            try #require(store.lockRequests.withLock { $0.last }).deadline >= start + TimeSpan.seconds(2) + TimeSpan.milliseconds(20) * 100
+        )
     }
 
     /// Returns a script that declares only the first two of its keys.
@@ -75,7 +80,7 @@ import PeerCacheTestTraits
             async let other: Void = change()
             try await change()
             try await other
-            return store.operations.withLock { $0.contains { $0.time - ($0.timeoutStart ?? $0.time) > 25_000_000 } }
+            return store.operations.withLock { $0.contains { $0.time - ($0.timeoutStart ?? $0.time) > TimeSpan.milliseconds(25) } }
         }
     }
 

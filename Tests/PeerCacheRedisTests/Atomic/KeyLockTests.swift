@@ -15,7 +15,7 @@ import PeerCacheTestTraits
     private var keys: [[UInt8]] { names.map { Array($0.utf8) } }
 
     private func lock(on peer: CachePeer, within wait: Duration) async throws -> LockedKeys {
-        let deadline = ClusterClock.monotonicNanoseconds + wait.nanosecondsSaturating
+        let deadline = ClusterClock.monotonicNow + TimeSpan(wait)
         let cache = ByteCache(peer, "zero")
         return try #require(try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
     }
@@ -116,13 +116,13 @@ import PeerCacheTestTraits
             let connection = try #require(cache.cluster.directory.connection(to: owner.cluster.me))
             let token = KeyLock.makeToken()
             func post(isLock: Bool, _ keys: ArraySlice<HashedKey>) {
-                let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
+                let request: Request = isLock ? .lock(token: token, wait: .seconds(60), isReadOnly: false) : .unlock(token: token)
                 connection.post(cache.descriptor.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
             // The lock request locks the first key and then blocks on the second key. Meanwhile, an unlock request arrives for all keys
             // except the second. When the lock request continues, it must not leave those keys locked.
             let queue = owner.owner.updateQueue
-            let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
+            let deadline = ClusterClock.monotonicNow + .seconds(60)
             let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
             #expect(await queue.acquire(owned[1].bytes, blocker))
             post(isLock: true, owned[...])

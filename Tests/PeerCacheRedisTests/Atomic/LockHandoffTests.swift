@@ -46,7 +46,7 @@ import PeerCacheTestTraits
             for peer in peers {
                 peer.engine.writes.gate.timeouts.withLock { $0 = .init(idle: .max, total: .max) }
             }
-            let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000
+            let deadline = ClusterClock.monotonicNow + .seconds(30)
             let cache = ByteCache(peers[0], "zero")
             let locked = try #require(
                 try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) }
@@ -79,9 +79,11 @@ import PeerCacheTestTraits
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: useLongTimeout) { peers, ports in
             for peer in peers {
-                peer.engine.writes.gate.timeouts.withLock { $0 = usesTotalTimeout ? .init(idle: .max, total: 1) : .init(total: .max) }
+                peer.engine.writes.gate.timeouts.withLock {
+                    $0 = usesTotalTimeout ? .init(idle: .max, total: .nanoseconds(1)) : .init(total: .max)
+                }
             }
-            let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
+            let deadline = ClusterClock.monotonicNow + .seconds(60)
             let keys = names.map { Array($0.utf8) }
             let cache = ByteCache(peers[0], "zero")
             let locked = try #require(

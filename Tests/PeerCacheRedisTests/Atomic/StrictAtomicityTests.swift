@@ -90,7 +90,7 @@ import PeerCacheTestTraits
             let key = Array("k".utf8)
             let isReleased = Lock(false)
             let queues = peers.dropFirst().map { ByteCache($0, "zero").cache.owner.updateQueue }
-            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 60_000_000_000)
+            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNow + .seconds(60))
             for queue in queues {
                 #expect(await queue.acquire(key, lock))
             }

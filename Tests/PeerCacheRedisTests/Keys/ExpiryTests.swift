@@ -61,7 +61,7 @@ import PeerCacheTestTraits
         let value = ByteBuffer(string: "1")
         var entry = ByteCache.Entry(value: value, ttl: .seconds(20))
         for step in 1..<400 {
-            let now = Stamp(clock: UInt64(step * 50) << 16, origin: 0)
+            let now = Stamp(clock: ClockReading(at: WallTime(milliseconds: UInt64(step * 50))), origin: 0)
             let left = Duration.milliseconds(20_000 - step * 50)
             entry.ttl = left
             #expect(!policy.value(entry, readAt: now).hasDefaultTTL, "\(left)")

@@ -38,7 +38,8 @@ final class MemoryStore: KeyStore {
     }
 
     private func makeStoredValue(_ value: ByteBuffer, _ ttl: Duration?) -> StoredValue {
-        StoredValue(value: value, ttl: ttl, stamp: Stamp(clock: writes.wrappingAdd(1, ordering: .relaxed).newValue, origin: 0))
+        let clock = ClockReading(rawValue: writes.wrappingAdd(1, ordering: .relaxed).newValue)
+        return StoredValue(value: value, ttl: ttl, stamp: Stamp(clock: clock, origin: 0))
     }
 
     /// Reading the key `slow` takes 50 ms.
@@ -126,36 +127,41 @@ final class MemoryStore: KeyStore {
         }
     }
 
-    @TaskLocal private static var timeoutStart: Int64?
+    @TaskLocal private static var timeoutStart: MonotonicTime?
     /// Records each read and change with its monotonic time. `timeoutStart` is when the command's timeout began, or `nil` if the command
     /// has no timeout.
-    let operations = Lock<[(time: Int64, timeoutStart: Int64?)]>([])
+    let operations = Lock<[(time: MonotonicTime, timeoutStart: MonotonicTime?)]>([])
 
     private func recordOperation() {
-        operations.withLock { $0.append((ClusterClock.monotonicNanoseconds, Self.timeoutStart)) }
+        operations.withLock { $0.append((ClusterClock.monotonicNow, Self.timeoutStart)) }
     }
 
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
-        await Self.$timeoutStart.withValue(ClusterClock.monotonicNanoseconds, operation: body)
+        await Self.$timeoutStart.withValue(ClusterClock.monotonicNow, operation: body)
     }
 
-    let callTimeout: Int64 = 2_000_000_000
+    let callTimeout = TimeSpan.seconds(2)
 
-    func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result {
+    func withDeadline<Result>(_ deadline: MonotonicTime, _ body: () async throws -> Result) async throws -> Result {
         try await Self.$timeoutStart.withValue(deadline - callTimeout, operation: body)
     }
 
     /// The monotonic time and the deadline of each call to `lock`.
-    let lockRequests = Lock<[(time: Int64, deadline: Int64)]>([])
+    let lockRequests = Lock<[(time: MonotonicTime, deadline: MonotonicTime)]>([])
     /// The monotonic times at which validations of the key `contended` began. These validations are slow and always find a conflict.
-    let conflicts = Lock<[Int64]>([])
+    let conflicts = Lock<[MonotonicTime]>([])
 
     let isStrict: Bool
     func refuseIfStrict() {}
 
     /// Reads the keys without actually locking them. Tests of concurrent transactions use real peers instead.
-    func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
-        lockRequests.withLock { $0.append((ClusterClock.monotonicNanoseconds, deadline)) }
+    func lock(
+        _ keys: [[UInt8]],
+        _ mode: LockedKeys.Mode,
+        valueBytesMax: Int?,
+        until deadline: MonotonicTime
+    ) async throws -> (any KeyLocks)? {
+        lockRequests.withLock { $0.append((ClusterClock.monotonicNow, deadline)) }
         if keys.contains(Self.contended) {
             try await Task.sleep(for: .milliseconds(50))
         }
@@ -194,7 +200,7 @@ final class MemoryStore: KeyStore {
         guard keys.contains(Self.contended) else {
             return !isStrict
         }
-        conflicts.withLock { $0.append(ClusterClock.monotonicNanoseconds) }
+        conflicts.withLock { $0.append(ClusterClock.monotonicNow) }
         try? await Task.sleep(for: .milliseconds(50))
         return false
     }

@@ -29,7 +29,7 @@ import Testing
                         id,
                         key.bytes,
                         value: value.bytes,
-                        stamp: Stamp(clock: clock, origin: 1),
+                        stamp: Stamp(clock: ClockReading(rawValue: clock), origin: 1),
                         ttl: nil,
                         kind: .fill,
                         now: StoreFixture.now

@@ -38,7 +38,7 @@ import Testing
         let key = replicas[0].descriptor.key(id.keyBytes)
         let latest = replicas.map { $0.entries.knownStamp(key) }.max() ?? Stamp.zero
         let stamp = replicas[0].cluster.makeStamp(above: latest)
-        let value = FoundValue(bytes: ByteBuffer(string: plan), stamp: stamp, ttlMilliseconds: nil, source: .own)
+        let value = FoundValue(bytes: ByteBuffer(string: plan), stamp: stamp, ttl: nil, source: .own)
         for replica in replicas {
             replica.entries.applyReplicated(value, as: key, ttl: nil)
         }

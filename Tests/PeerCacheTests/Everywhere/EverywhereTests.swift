@@ -140,7 +140,7 @@ import PeerCacheTestTraits
         try await eventually("a load has a stamp from after its registration", seconds: 5) {
             round += 1
             let value = peer.everywhere("value \(round)", initially: 0, refreshEvery: .seconds(60)) { 1 }
-            let registered = peer.cluster.clock.nextReading(above: 0)
+            let registered = peer.cluster.clock.nextReading(above: .zero)
             try await value.waitUntilLoaded()
             return value.storage.stamp.clock > registered
         }
@@ -225,10 +225,10 @@ import PeerCacheTestTraits
                     round % 2 == 0
                     ? Array("settings".utf8)
                     : (0..<Int.random(in: 0...128, using: &random)).map { _ in UInt8.random(in: 0...255, using: &random) }
-                let stamp = Stamp(clock: random.next() >> UInt64.random(in: 0...63, using: &random), origin: 7)
+                let stamp = Stamp(clock: ClockReading(rawValue: random.next() >> UInt64.random(in: 0...63, using: &random)), origin: 7)
                 let type = UInt32.random(in: 0...(.max), using: &random)
                 let known = round % 4 == 0 ? peer.everywhereValues.all[0].typeFingerprint : type
-                let message = Message(.compareEverywhere(stamp, placement: stamp.clock), cache: name, fingerprint: known)
+                let message = Message(.compareEverywhere(stamp, placement: stamp.clock.rawValue), cache: name, fingerprint: known)
                 try #require(await peer.cluster.call(other.cluster.me, message, timeout: peer.cluster.defaultTimeout).status != nil)
             }
             #expect(other.everywhereValues.all.count == before)

@@ -211,9 +211,9 @@ import PeerCacheTestTraits
         let buckets = DurationBuckets.calls
         let histograms = StripedHistograms<CacheMetrics.Operation>(buckets)
         for microseconds in 1...1000 {
-            histograms.record(.set, nanoseconds: Int64(microseconds) * 1000)
+            histograms.record(.set, duration: .microseconds(Int64(microseconds)))
         }
-        histograms.record(.get, nanoseconds: 60_000_000_000)
+        histograms.record(.get, duration: .seconds(60))
         let sets = histograms.reading(.set)
         #expect(sets.count == 1000)
         #expect(sets.nanoseconds == 500_500_000)

@@ -203,8 +203,8 @@ import PeerCacheTestTraits
             type: 1,
             copies: 2,
             ackedBy: 1,
-            nearMilliseconds: 0,
-            staleMilliseconds: 0,
+            nearFor: .zero,
+            staleFor: .zero,
             isVersioned: false,
             isRelayed: isRelayed
         )
@@ -244,8 +244,8 @@ import PeerCacheTestTraits
                     type: 1,
                     copies: 2,
                     ackedBy: 1,
-                    nearMilliseconds: 0,
-                    staleMilliseconds: 0,
+                    nearFor: .zero,
+                    staleFor: .zero,
                     isVersioned: false,
                     isRelayed: false
                 ),
@@ -254,8 +254,8 @@ import PeerCacheTestTraits
                     type: 1,
                     copies: 2,
                     ackedBy: 1,
-                    nearMilliseconds: 0,
-                    staleMilliseconds: 0,
+                    nearFor: .zero,
+                    staleFor: .zero,
                     isVersioned: false,
                     isRelayed: false
                 ),
@@ -264,8 +264,8 @@ import PeerCacheTestTraits
                     type: 1,
                     copies: 9,
                     ackedBy: 1,
-                    nearMilliseconds: 0,
-                    staleMilliseconds: 0,
+                    nearFor: .zero,
+                    staleFor: .zero,
                     isVersioned: false,
                     isRelayed: false
                 ),
@@ -274,8 +274,8 @@ import PeerCacheTestTraits
                     type: 1,
                     copies: 2,
                     ackedBy: 3,
-                    nearMilliseconds: 0,
-                    staleMilliseconds: .max,
+                    nearFor: .zero,
+                    staleFor: .max,
                     isVersioned: false,
                     isRelayed: false
                 ),
@@ -290,8 +290,8 @@ import PeerCacheTestTraits
                 type: 1,
                 copies: 2,
                 ackedBy: 1,
-                nearMilliseconds: .max,
-                staleMilliseconds: 0,
+                nearFor: .max,
+                staleFor: .zero,
                 isVersioned: true,
                 isRelayed: false
             )

@@ -12,7 +12,7 @@ import Testing
     private func blockMarker(of id: String, on peer: CachePeer) async throws -> @Sendable () -> Void {
         let cache = try #require(peer.engine.caches["sessions"])
         let marker = SessionKeys(id).removalMarker
-        let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: true, deadline: Int64.max / 2)
+        let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: true, deadline: MonotonicTime(nanoseconds: .max / 2))
         let isLocked = await cache.owner.updateQueue.acquire(marker, lock)
         try #require(isLocked)
         return { cache.owner.updateQueue.release(marker, lock.token) }

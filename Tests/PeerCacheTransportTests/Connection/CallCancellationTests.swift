@@ -11,7 +11,7 @@ import Testing
     private let id = PeerID(high: 0xF0, low: 1)
 
     private func call(_ connection: PeerConnection, mustSend: Bool = false) async -> Response {
-        await connection.call(deadlineNanoseconds: .max, cancellation: mustSend ? .sendAnyway : .abort) { id, frames in
+        await connection.call(deadline: .distantFuture, cancellation: mustSend ? .sendAnyway : .abort) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)

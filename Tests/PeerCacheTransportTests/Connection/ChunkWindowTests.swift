@@ -24,10 +24,10 @@ import Testing
             let isWhole = !tails || index % 5 != 4
             while !window.isOpen {
                 now = max(now, taken[next])
-                window.acknowledged(1, at: now)
+                window.acknowledged(1, at: MonotonicTime(nanoseconds: now))
                 next += 1
             }
-            window.sent(at: now, isFullSize: isWhole)
+            window.sent(at: MonotonicTime(nanoseconds: now), isFullSize: isWhole)
             lineFree = max(now, lineFree) + (isWhole ? each : 1)
             used += isWhole ? each : 1
             taken.append(lineFree + delay)
@@ -67,10 +67,10 @@ import Testing
         var single = 0
         for index in 0..<2_000 {
             while window.isOpen {
-                window.sent(at: now)
+                window.sent(at: MonotonicTime(nanoseconds: now))
             }
             now += index % 3 == 0 ? 1_000_000 : 100_000
-            window.acknowledged(1, at: now)
+            window.acknowledged(1, at: MonotonicTime(nanoseconds: now))
             if window.size == 1 {
                 single += 1
             }
@@ -81,23 +81,23 @@ import Testing
     @Test func windowDoesNotGrowWhileUnused() {
         var window = ChunkWindow()
         for second in 1...100 as ClosedRange<Int64> {
-            window.sent(at: second * 1_000_000_000)
-            window.acknowledged(1, at: second * 1_000_000_000 + 200_000)
+            window.sent(at: MonotonicTime(nanoseconds: second * 1_000_000_000))
+            window.acknowledged(1, at: MonotonicTime(nanoseconds: second * 1_000_000_000 + 200_000))
         }
         #expect(window.size == 2)  // A single chunk fills the initial window of one, so it grows once.
     }
 
     @Test func acknowledgementResetsWaitingSince() {
         var window = ChunkWindow()
-        window.sent(at: 10)
-        #expect(window.waitingSince == 10)
-        window.acknowledged(1, at: 20)
+        window.sent(at: MonotonicTime(nanoseconds: 10))
+        #expect(window.waitingSince == MonotonicTime(nanoseconds: 10))
+        window.acknowledged(1, at: MonotonicTime(nanoseconds: 20))
         while window.isOpen {
-            window.sent(at: 30)
+            window.sent(at: MonotonicTime(nanoseconds: 30))
         }
-        window.acknowledged(1, at: 5_000)
-        window.sent(at: 5_001)
-        #expect(window.waitingSince ?? 5_000 >= 5_000)
+        window.acknowledged(1, at: MonotonicTime(nanoseconds: 5_000))
+        window.sent(at: MonotonicTime(nanoseconds: 5_001))
+        #expect(window.waitingSince?.nanoseconds ?? 5_000 >= 5_000)
     }
 
     /// If the latency increases permanently, the window eventually uses the higher latency as its baseline.
@@ -108,10 +108,10 @@ import Testing
         for (count, time) in [(10, 100_000), (2_000, 1_000_000)] as [(Int, Int64)] {
             for _ in 0..<count {
                 while window.isOpen {
-                    window.sent(at: now)
+                    window.sent(at: MonotonicTime(nanoseconds: now))
                 }
                 now += time
-                window.acknowledged(.max, at: now)
+                window.acknowledged(.max, at: MonotonicTime(nanoseconds: now))
             }
             sizes.append(window.size)
         }
@@ -120,13 +120,13 @@ import Testing
 
     @Test func invalidAcknowledgementsDoNotGrowWindow() {
         var window = ChunkWindow()
-        window.acknowledged(.max, at: 1)
-        window.acknowledged(-1, at: 2)
+        window.acknowledged(.max, at: MonotonicTime(nanoseconds: 1))
+        window.acknowledged(-1, at: MonotonicTime(nanoseconds: 2))
         #expect(window.size == 1)
-        window.sent(at: .max)
+        window.sent(at: .distantFuture)
         #expect(!window.isOpen)
-        #expect(window.waitingSince == .max)
-        window.acknowledged(.max, at: .min + 1)  // The clock has gone backwards.
+        #expect(window.waitingSince == .distantFuture)
+        window.acknowledged(.max, at: MonotonicTime(nanoseconds: .min + 1))  // The clock has gone backwards.
         #expect(window.isOpen)
     }
 
@@ -220,8 +220,8 @@ import Testing
         try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let value = ByteBuffer(repeating: 1, count: 8 * WireLimits.chunkBytes)
-            let deadline = ClusterClock.monotonicNanoseconds + 150_000_000
-            let answer = await connection.call(deadlineNanoseconds: deadline, large: value) { id, frames in
+            let deadline = ClusterClock.monotonicNow + .milliseconds(150)
+            let answer = await connection.call(deadline: deadline, large: value) { id, frames in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 request.chunkedBytes = UInt64(value.readableBytes)

@@ -15,7 +15,7 @@ import Testing
         let answer = Recorder<Response>()
         let value = [UInt8](repeating: number, count: bytes)
         var sent: UInt64 = 0
-        connection.call(nowNanoseconds: ClusterClock.monotonicNanoseconds, deadlineNanoseconds: .max, completion: { answer.append($0) }) {
+        connection.call(now: ClusterClock.monotonicNow, deadline: .distantFuture, completion: { answer.append($0) }) {
             id,
             frames in
             sent = id
@@ -69,8 +69,8 @@ import Testing
         }
         var sent: UInt64 = 0
         connection.call(
-            nowNanoseconds: ClusterClock.monotonicNanoseconds,
-            deadlineNanoseconds: .max,
+            now: ClusterClock.monotonicNow,
+            deadline: .distantFuture,
             completion: { _ in hasAnswer.signal() }
         ) { id, frames in
             sent = id

@@ -30,7 +30,7 @@ import Testing
                 request.id = id
                 frames.append(request)
             }
-            let bytes = Array(frames.take(hlc: 0).readableBytesView)
+            let bytes = Array(frames.take(reading: .zero).readableBytesView)
             let box = UncheckedBox(peer)
             let answers = try await RawPeer.blocking {
                 var answers: [UInt64] = []

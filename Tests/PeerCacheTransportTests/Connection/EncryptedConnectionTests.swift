@@ -77,8 +77,8 @@ import Testing
                 let before = answered.withLock { $0 }
                 var sent: UInt64 = 0
                 connection.call(
-                    nowNanoseconds: ClusterClock.monotonicNanoseconds,
-                    deadlineNanoseconds: .max,
+                    now: ClusterClock.monotonicNow,
+                    deadline: .distantFuture,
                     completion: {
                         if $0.error == nil {
                             answered.withLock { $0 += 1 }

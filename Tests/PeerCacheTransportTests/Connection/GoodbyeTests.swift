@@ -63,7 +63,7 @@ import Testing
         try await TransportFixture.run(limits: limits) { bench in
             let (peer, connection) = try await bench.peer(id)
             let value = ByteBuffer(repeating: 1, count: 12 << 20)
-            async let call = connection.call(deadlineNanoseconds: .max, large: value) { id, frames in
+            async let call = connection.call(deadline: .distantFuture, large: value) { id, frames in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 request.chunkedBytes = UInt64(value.readableBytes)

@@ -79,17 +79,18 @@ import PeerCacheTestTraits
         let second: Int64 = 1_000_000_000
         var now = second
         for _ in 0..<50 {
-            let granted = (0..<1000).count { _ in admission.allowsKeyAgreement(with: "192.0.2.1", nowNanoseconds: now) }
+            let granted = (0..<1000).count { _ in admission.allowsKeyAgreement(with: "192.0.2.1", now: MonotonicTime(nanoseconds: now)) }
             #expect(granted <= HandshakeAdmission.agreementsPerSecond / 2 + 1)
             for member in 0..<10 {
-                #expect(admission.allowsKeyAgreement(with: "198.51.100.\(member)", nowNanoseconds: now))
+                #expect(admission.allowsKeyAgreement(with: "198.51.100.\(member)", now: MonotonicTime(nanoseconds: now)))
             }
             now += second / 10
         }
         // If no other address is connecting, one address may use almost the whole budget of key agreements.
         let alone = HandshakeAdmission()
         let granted = (0..<20).reduce(0) { sum, step in
-            sum + (0..<100).count { _ in alone.allowsKeyAgreement(with: "192.0.2.1", nowNanoseconds: second + Int64(step) * second / 10) }
+            let now = MonotonicTime.zero + .seconds(1) + TimeSpan.milliseconds(100) * step
+            return sum + (0..<100).count { _ in alone.allowsKeyAgreement(with: "192.0.2.1", now: now) }
         }
         #expect(granted >= 400)
     }

@@ -83,7 +83,7 @@ import Testing
                         request.id = id
                         frames.append(request)
                     }
-                    _ = box.value.write(Array(frames.take(hlc: 0).readableBytesView))
+                    _ = box.value.write(Array(frames.take(reading: .zero).readableBytesView))
                     var answers: [UInt64: ResponseStatus] = [:]
                     while answers.count < 30, let messages = box.value.read() {
                         for case .response(let response) in messages {
@@ -126,7 +126,7 @@ import Testing
                 return false
             }
             let connection = try await bench.connection(to: id(1))
-            let answer = await connection.call(deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000) { id, frames in
+            let answer = await connection.call(deadline: ClusterClock.monotonicNow + .seconds(20)) { id, frames in
                 var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 frames.append(request)
@@ -152,7 +152,7 @@ import Testing
             }
             let directory = bench.transport.directory
             let connection = try await bench.connection(to: id(1))
-            async let unanswered = connection.call(deadlineNanoseconds: .max) { id, frames in
+            async let unanswered = connection.call(deadline: .distantFuture) { id, frames in
                 var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 frames.append(request)
@@ -174,7 +174,7 @@ import Testing
             let members = (1...2000).map { number in
                 var record = MemberRecord(id: PeerID(high: UInt64(number), low: UInt64(number)), address: ClosedPorts.first)
                 record.weight = 0
-                return Member(record, status: .left, since: 1)
+                return Member(record, status: .left, since: ClockReading(rawValue: 1))
             }
             let sync = OwnedMessage.gossip(.sync(members))
             let flood = Array(repeatElement(SampleFrame.bytes(of: [sync]), count: 20).joined())

@@ -15,9 +15,9 @@ import PeerCacheTestTraits
         within time: Duration = .seconds(1000),
         isLeft: (@Sendable () -> Bool)? = nil
     ) async -> PeerCallError? {
-        let deadline = ClusterClock.monotonicNanoseconds + Int64(time / .nanoseconds(1))
+        let deadline = ClusterClock.monotonicNow + TimeSpan(time)
         let value = ByteBuffer(repeating: 1, count: Self.megabyte)
-        let answer = await connection.call(deadlineNanoseconds: deadline, large: value, isAbandoned: isLeft) { id, frames in
+        let answer = await connection.call(deadline: deadline, large: value, isAbandoned: isLeft) { id, frames in
             var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             request.chunkedBytes = UInt64(Self.megabyte)
@@ -110,7 +110,7 @@ import PeerCacheTestTraits
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = 5
             frames.append(request)
-            _ = peer.write(Array(frames.take(hlc: 0).readableBytesView))
+            _ = peer.write(Array(frames.take(reading: .zero).readableBytesView))
             #expect(try await eventually { bench.handler.requests == 1 })
             connection.releaseReservation(bytes: Self.megabyte)
             #expect(started.all == [1, 2, 4])

@@ -32,14 +32,14 @@ import Testing
         frames.append(WireResponse(id: 2, status: .absent))
         frames.append(Goodbye.idle)
         #expect(!frames.isEmpty)
-        let sent = try payloads(frames.take(hlc: 77))
+        let sent = try payloads(frames.take(reading: ClockReading(rawValue: 77)))
         #expect(sent.count == 1)
         let clock = sent[0].withUnsafeBytes { WireDecoder.clock(of: $0) }
-        #expect(clock == 77)
+        #expect(clock == ClockReading(rawValue: 77))
         #expect(try decoded(sent) == [.response(OwnedResponse(id: 2, status: .absent)), .cancel(id: 1), .goodbye(.idle)])
         #expect(frames.isEmpty)
         #expect(frames.byteCount == 0)
-        let emptyFrame = frames.take(hlc: 78)
+        let emptyFrame = frames.take(reading: ClockReading(rawValue: 78))
         #expect(emptyFrame.readableBytes == 0)
     }
 
@@ -53,7 +53,7 @@ import Testing
                 sent.append(.chunk(id: UInt64(id), isResponse: false, bytes: chunk))
                 chunk.withUnsafeBytes { frames.append(chunk: $0, id: UInt64(id), isResponse: false) }
             }
-            let received = try payloads(frames.take(hlc: 1))
+            let received = try payloads(frames.take(reading: ClockReading(rawValue: 1)))
             #expect(received.count > 1)
             #expect(received.allSatisfy { $0.count + 4 <= WireLimits.frameBytesTarget })
             #expect(try decoded(received) == sent, "PEERCACHE_SEED=\(seed), round \(round)")
@@ -66,7 +66,7 @@ import Testing
         let chunk = [UInt8](repeating: 5, count: WireLimits.chunkBytes)
         chunk.withUnsafeBytes { frames.append(chunk: $0, id: 2, isResponse: true) }
         frames.append(cancel: 3)
-        let received = try payloads(frames.take(hlc: 1))
+        let received = try payloads(frames.take(reading: ClockReading(rawValue: 1)))
         #expect(received.count == 3)
         #expect(received.allSatisfy { $0.count <= WireLimits.frameBytesMax })
         #expect(try decoded(received) == [.cancel(id: 1), .chunk(id: 2, isResponse: true, bytes: chunk), .cancel(id: 3)])
@@ -98,7 +98,7 @@ import Testing
                 append(&frames, UInt64(id))
             }
             var count = 0
-            for payload in try payloads(frames.take(hlc: 1)) {
+            for payload in try payloads(frames.take(reading: ClockReading(rawValue: 1))) {
                 switch SampleFrame.decode(payload) {
                 case .success(let messages):
                     count += messages.count

@@ -80,14 +80,15 @@ final class RawPeer {
         of id: PeerID,
         _ configuration: HandshakeConfiguration,
         _ settings: SettingsFingerprint,
-        hlc: UInt64 = 0
+        reading: ClockReading = .zero
     ) -> [UInt8] {
         DialerHandshake(configuration, expecting: nil).hello + [UInt8](repeating: 0, count: HandshakeSize.finish)
-            + helloFrame(of: id, port: 1, settings, hlc)
+            + helloFrame(of: id, port: 1, settings, reading)
     }
 
-    private static func helloFrame(of id: PeerID, port: UInt16, _ settings: SettingsFingerprint, _ hlc: UInt64 = 0) -> [UInt8] {
-        SampleFrame.bytes(of: [hello(of: id, port: port, settings)], hlc: hlc)
+    private static func helloFrame(of id: PeerID, port: UInt16, _ settings: SettingsFingerprint, _ reading: ClockReading = .zero) -> [UInt8]
+    {
+        SampleFrame.bytes(of: [hello(of: id, port: port, settings)], reading: reading)
     }
 
     private static func hello(of id: PeerID, port: UInt16, _ settings: SettingsFingerprint) -> OwnedMessage {

@@ -1,3 +1,4 @@
+import PeerCacheCore
 import PeerCacheTestTools
 import PeerCacheTestTraits
 import PeerCacheTransport
@@ -15,7 +16,7 @@ private final class Bench<Waiter> {
     var count: Int { table.count }
 
     func insert(_ waiter: Waiter, now: Int64 = 0, deadline: Int64 = 100) -> UInt64? {
-        table.insert(waiter, sentNanoseconds: now, deadlineNanoseconds: deadline)
+        table.insert(waiter, sentAt: MonotonicTime(nanoseconds: now), deadline: MonotonicTime(nanoseconds: deadline))
     }
 
     func take(_ id: UInt64) -> Waiter? {
@@ -23,7 +24,7 @@ private final class Bench<Waiter> {
     }
 
     func takeExpired(now: Int64, sentBefore: Int64 = .min) -> [(id: UInt64, waiter: Waiter)] {
-        table.takeExpired(nowNanoseconds: now, sentBefore: sentBefore)
+        table.takeExpired(now: MonotonicTime(nanoseconds: now), sentBefore: MonotonicTime(nanoseconds: sentBefore))
     }
 
     func takeAll() -> [Waiter] {
@@ -81,12 +82,21 @@ private final class Bench<Waiter> {
 
     @Test func silenceExpiresOnlyRequestsWithALimit() {
         var table = RequestTable<String>(countMax: 8)
-        _ = table.insert("limited", sentNanoseconds: 100, deadlineNanoseconds: .max, silenceLimit: SilenceLimit(40, from: 100))
-        _ = table.insert("unlimited", sentNanoseconds: 100, deadlineNanoseconds: .max)
-        let needsProbe = table.needsProbe(lastReceived: 0, now: 200)
-        let withoutProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min)
-        let withProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min, silence: .init(lastReceived: 0, probedAt: 110))
-        let stillNeedsProbe = table.needsProbe(lastReceived: 0, now: 200)
+        _ = table.insert(
+            "limited",
+            sentAt: MonotonicTime(nanoseconds: 100),
+            deadline: .distantFuture,
+            silenceLimit: SilenceLimit(.nanoseconds(40), from: MonotonicTime(nanoseconds: 100))
+        )
+        _ = table.insert("unlimited", sentAt: MonotonicTime(nanoseconds: 100), deadline: .distantFuture)
+        let needsProbe = table.needsProbe(lastReceived: .zero, now: MonotonicTime(nanoseconds: 200))
+        let withoutProbe = table.takeExpired(now: MonotonicTime(nanoseconds: 200), sentBefore: .distantPast)
+        let withProbe = table.takeExpired(
+            now: MonotonicTime(nanoseconds: 200),
+            sentBefore: .distantPast,
+            silence: .init(lastReceived: .zero, probedAt: MonotonicTime(nanoseconds: 110))
+        )
+        let stillNeedsProbe = table.needsProbe(lastReceived: .zero, now: MonotonicTime(nanoseconds: 200))
         #expect(needsProbe)
         #expect(!stillNeedsProbe)
         #expect(withoutProbe.isEmpty)

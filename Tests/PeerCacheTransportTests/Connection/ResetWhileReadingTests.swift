@@ -52,6 +52,6 @@ import Testing
             request.id = id
             frames.append(request)
         }
-        return Array(frames.take(hlc: 0).readableBytesView)
+        return Array(frames.take(reading: .zero).readableBytesView)
     }
 }

@@ -1,17 +1,31 @@
+import PeerCacheCore
 import PeerCacheTransport
 import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct SilenceLimitTests {
-    private let limit = SilenceLimit(40, from: 100)
+    private let limit = SilenceLimit(.nanoseconds(40), from: MonotonicTime(nanoseconds: 100))
 
     private func expiry(receivedAt: Int64, probed: Int64) -> Int64? {
-        (100...1_000).first { limit.isExceeded(by: .init(lastReceived: receivedAt, probedAt: probed), now: $0) }
+        (100...1_000).first {
+            limit.isExceeded(
+                by: .init(lastReceived: MonotonicTime(nanoseconds: receivedAt), probedAt: MonotonicTime(nanoseconds: probed)),
+                now: MonotonicTime(nanoseconds: $0)
+            )
+        }
     }
 
     @Test func probeIsDueAfterAQuarterOfTheLimit() {
-        #expect([109, 110].map { limit.needsProbe(lastReceived: 0, now: $0) } == [false, true])
-        #expect([139, 140].map { limit.needsProbe(lastReceived: 130, now: $0) } == [false, true])
+        #expect(
+            [MonotonicTime(nanoseconds: 109), MonotonicTime(nanoseconds: 110)].map { limit.needsProbe(lastReceived: .zero, now: $0) } == [
+                false, true,
+            ]
+        )
+        #expect(
+            [MonotonicTime(nanoseconds: 139), MonotonicTime(nanoseconds: 140)].map {
+                limit.needsProbe(lastReceived: MonotonicTime(nanoseconds: 130), now: $0)
+            } == [false, true]
+        )
     }
 
     @Test func limitCountsFromTheStartOrTheLastSignOfLife() {

@@ -78,8 +78,8 @@ final class TransportFixture: Sendable {
     }
 
     /// Returns the bytes that a peer with this ID sends to establish a connection.
-    func introduction(of id: PeerID, hlc: UInt64 = 0) throws -> [UInt8] {
-        RawPeer.introduction(of: id, try Self.handshake(of: id), settings, hlc: hlc)
+    func introduction(of id: PeerID, reading: ClockReading = .zero) throws -> [UInt8] {
+        RawPeer.introduction(of: id, try Self.handshake(of: id), settings, reading: reading)
     }
 
     static func handshake(of id: PeerID) throws -> HandshakeConfiguration {

@@ -13,9 +13,9 @@ import Testing
     private func call(
         _ connection: PeerConnection,
         failsFast: Bool = true,
-        silenceLimit: Int64? = nil
+        silenceLimit: TimeSpan? = nil
     ) async -> Response {
-        await connection.call(deadlineNanoseconds: .max, failsFastIfUnresponsive: failsFast, silenceLimit: silenceLimit) { id, frames in
+        await connection.call(deadline: .distantFuture, failsFastIfUnresponsive: failsFast, silenceLimit: silenceLimit) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)
@@ -27,7 +27,7 @@ import Testing
         for id in requests {
             frames.append(WireResponse(id: id, status: .ok))
         }
-        return Array(frames.take(hlc: 0).readableBytesView)
+        return Array(frames.take(reading: .zero).readableBytesView)
     }
 
     @Test func callsFailFastUntilUnresponsivePeerRecovers() async throws {
@@ -62,9 +62,9 @@ import Testing
     @Test func silenceLimitEndsACallBeforeThePeerCountsAsUnresponsive() async throws {
         try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(10_000) }) { bench in
             let (peer, connection) = try await bench.peer(id)
-            #expect(await call(connection, silenceLimit: 300_000_000).error == .timedOut)
+            #expect(await call(connection, silenceLimit: .milliseconds(300)).error == .timedOut)
             let isSent = Lock(false)
-            let refused = await connection.call(deadlineNanoseconds: .max, silenceLimit: 100_000_000) { _, _ in
+            let refused = await connection.call(deadline: .distantFuture, silenceLimit: .milliseconds(100)) { _, _ in
                 isSent.withLock { $0 = true }
             }
             #expect(refused.error == .timedOut, "the probe has been unanswered for longer than the limit")

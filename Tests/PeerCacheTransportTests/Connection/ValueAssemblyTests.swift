@@ -16,7 +16,7 @@ private final class Bench {
     }
 
     func begin(_ id: UInt64, _ header: ValueAssembly.Header, bytes: UInt64, now: Int64 = 0) -> Bool {
-        assembly.begin(id: id, header: header, bytes: bytes, nowNanoseconds: now)
+        assembly.begin(id: id, header: header, bytes: bytes, now: MonotonicTime(nanoseconds: now))
     }
 
     func add(_ chunk: [UInt8], _ id: UInt64, isResponse: Bool = false) throws -> ValueAssembly.CompleteValue? {
@@ -28,7 +28,7 @@ private final class Bench {
     }
 
     func expire(now: Int64) {
-        assembly.expire(nowNanoseconds: now)
+        assembly.expire(now: MonotonicTime(nanoseconds: now))
     }
 }
 

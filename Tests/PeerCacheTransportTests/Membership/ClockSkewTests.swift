@@ -8,9 +8,9 @@ import Testing
 
 /// Tests connections between a peer with a skewed clock and one with a correct clock.
 @Suite(.realTime, .timeLimit(.minutes(1))) struct ClockSkewTests {
-    private static let aheadMilliseconds: UInt64 = 60_000
+    private static let skew = TimeSpan.seconds(60)
 
-    private static let ahead: @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds + aheadMilliseconds }
+    private static let ahead: @Sendable () -> WallTime = { ClusterClock.wallNow + skew }
 
     /// If both peers have just started, the clock that is behind moves forward, regardless of which peer dials.
     @Test(arguments: [true, false]) func newPeersAgreeOnLaterClock(isDialledByTheOneAhead: Bool) async throws {
@@ -23,7 +23,7 @@ import Testing
         }
         _ = try await dialer.connection(to: PeerID(high: 1, low: 1))
         _ = try await listener.connection(to: PeerID(high: 2, low: 2))
-        #expect(right.reading() >> 16 > ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
+        #expect(right.reading().time > ClusterClock.wallNow + Self.skew / 2)
         #expect(
             !(dialer.events + listener.events).contains {
                 if case .clockSkew = $0 {
@@ -39,7 +39,7 @@ import Testing
 
     /// If a new peer's clock is ahead, the new peer must restart and adopt the established peer's time.
     @Test(arguments: [true, false]) func newPeerDoesNotMoveEstablishedClock(isDialledByTheOneAhead: Bool) async throws {
-        let running = ClusterClock(ageMilliseconds: 3_600_000)
+        let running = ClusterClock(age: .milliseconds(3_600_000))
         let wrong = ClusterClock(wall: Self.ahead)
         let listener = try await TransportFixture(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? running : wrong)
         let seed = listener.address
@@ -51,30 +51,30 @@ import Testing
         }
         #expect(!running.adoptClusterTime())
         #expect(wrong.adoptClusterTime())
-        #expect(wrong.reading() >> 16 < ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
-        #expect(running.reading() >> 16 < ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
+        #expect(wrong.reading().time < ClusterClock.wallNow + Self.skew / 2)
+        #expect(running.reading().time < ClusterClock.wallNow + Self.skew / 2)
         await dialer.stop()
         await listener.stop()
     }
 
     @Test func nextReadingNeverExceedsItsLimit() {
         let clock = ClusterClock()
-        let now = clock.reading() >> 16
-        #expect(clock.nextReading(above: 0, until: now - 1) == nil)
-        #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
+        let now = clock.reading().time
+        #expect(clock.nextReading(above: .zero, until: now - .milliseconds(1)) == nil)
+        #expect(clock.nextReading(above: .zero, until: now + .seconds(60)) != nil)
         // Both the hybrid clock and the `above` argument can be ahead of the wall clock.
-        #expect(clock.merge((now + 5_000) << 16))
-        #expect(clock.nextReading(above: 0, until: now + 4_000) == nil)
-        #expect(clock.nextReading(above: (now + 8_000) << 16, until: now + 7_000) == nil)
-        #expect(clock.reading() >> 16 >= now + 8_000, "the clock advances even if a reading is refused")
-        #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
+        #expect(clock.merge(ClockReading(at: now + .seconds(5))))
+        #expect(clock.nextReading(above: .zero, until: now + .seconds(4)) == nil)
+        #expect(clock.nextReading(above: ClockReading(at: now + .seconds(8)), until: now + .seconds(7)) == nil)
+        #expect(clock.reading().time >= now + .seconds(8), "the clock advances even if a reading is refused")
+        #expect(clock.nextReading(above: .zero, until: now + .seconds(60)) != nil)
     }
 
     /// The transport must reject a peer whose clock is too far behind, instead of waiting for that peer to close the connection. Otherwise,
     /// the peer would briefly become a member and be assigned slots.
     @Test func helloTooFarBehindIsRejected() async throws {
         try await run { bench in
-            let behind = try bench.introduction(of: Self.id, hlc: (ClusterClock.wallMilliseconds - Self.aheadMilliseconds) << 16)
+            let behind = try bench.introduction(of: Self.id, reading: ClockReading(at: ClusterClock.wallNow - Self.skew))
             #expect(try await goodbyes(to: behind, at: bench.port) == [.clockSkew])
             #expect(
                 !bench.events.contains {
@@ -104,8 +104,8 @@ import Testing
     /// closes the connection, so that the next handshake can determine which clock is wrong.
     @Test func frameTooFarAheadClosesConnection() async throws {
         try await run { bench in
-            let ahead = (ClusterClock.wallMilliseconds + Self.aheadMilliseconds) << 16
-            let frame = SampleFrame.bytes(of: [.request(OwnedRequest(kind: .readClock))], hlc: ahead)
+            let ahead = ClockReading(at: ClusterClock.wallNow + Self.skew)
+            let frame = SampleFrame.bytes(of: [.request(OwnedRequest(kind: .readClock))], reading: ahead)
             let script = try bench.introduction(of: Self.id) + frame
             #expect(try await goodbyes(to: script, at: bench.port) == [.idle])
             #expect(bench.transport.clock.reading() < ahead, "the skewed clock must not be merged")
@@ -116,7 +116,7 @@ import Testing
 
     /// Runs `body` with a transport that has been up for an hour.
     private func run(_ body: (TransportFixture) async throws -> Void) async throws {
-        let bench = try await TransportFixture(clock: ClusterClock(ageMilliseconds: 3_600_000))
+        let bench = try await TransportFixture(clock: ClusterClock(age: .milliseconds(3_600_000)))
         do {
             try await body(bench)
         } catch {

@@ -51,9 +51,9 @@ import PeerCacheTestTraits
     /// Sends a value. Without TLS, the calling thread may write a small value directly to the socket. Sending a small value therefore also
     /// checks that TLS disables direct writes.
     private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> Response {
-        let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
+        let deadline = ClusterClock.monotonicNow + 20_000_000_000
         let isLarge = value.count > WireLimits.chunkBytes
-        return await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
+        return await connection.call(deadline: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
             value.withUnsafeBytes { bytes in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id

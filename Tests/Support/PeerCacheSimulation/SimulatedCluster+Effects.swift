@@ -72,11 +72,11 @@ extension SimulatedCluster {
                 }
             }
         }
-        let hlc = peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat))
+        let reading = peer.clock.reading(at: wallTime(peer.seat))
         let count = frame.count
         frame.withUnsafeMutableBytes { bytes in
             if let base = bytes.baseAddress {
-                WireEncoder.writeHeader(into: base, frameBytes: count, hlc: hlc)
+                WireEncoder.writeHeader(into: base, frameBytes: count, reading: reading)
             }
         }
         return frame

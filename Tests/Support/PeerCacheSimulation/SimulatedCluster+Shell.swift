@@ -8,7 +8,7 @@ extension SimulatedCluster {
     // MARK: Machine input
 
     func input(_ input: GossipMachine.Input, to peer: SimulatedPeer) {
-        let now = Instant(nanoseconds: time, hlc: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
+        let now = Instant(monotonic: MonotonicTime(nanoseconds: time), reading: peer.clock.reading(at: wallTime(peer.seat)))
         counts.inputs += 1
         detectLivelock(of: peer)
         var newEffects: [GossipMachine.Effect] = []
@@ -19,7 +19,7 @@ extension SimulatedCluster {
         }
         newEffects.removeAll(keepingCapacity: true)
         swap(&newEffects, &effects)
-        peer.deadline = peer.machine.nextDeadline?.nanoseconds
+        peer.deadline = peer.machine.nextDeadline?.monotonic.nanoseconds
         setTimer(of: peer)
         checkTable(of: peer)
     }
@@ -241,8 +241,8 @@ extension SimulatedCluster {
         if dialer === peer {
             return .foreign(.isSelf)
         }
-        let remoteTime = HybridLogicalClock.milliseconds(of: dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)))
-        let localTime = HybridLogicalClock.milliseconds(of: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
+        let remoteTime = dialer.clock.reading(at: wallTime(dialer.seat)).time.milliseconds
+        let localTime = peer.clock.reading(at: wallTime(peer.seat)).time.milliseconds
         if max(remoteTime, localTime) - min(remoteTime, localTime) > 10_000 {
             return .foreign(.clock)
         }
@@ -275,7 +275,7 @@ extension SimulatedCluster {
     /// invalid.
     private func decoded(_ frame: UnsafeRawBufferPointer, for peer: SimulatedPeer) -> [GossipMessage] {
         if let clock = WireDecoder.clock(of: frame) {
-            _ = peer.clock.merge(clock, wallMilliseconds: wallMilliseconds(peer.seat), offsetMillisecondsMax: 10_000)
+            _ = peer.clock.merge(clock, at: wallTime(peer.seat), offsetMax: .seconds(10))
         }
         var messages: [GossipMessage] = []
         do {

@@ -158,7 +158,7 @@ package final class SimulatedCluster {
         if scenario.zones > 0 {
             record.zone = "zone-\(seat % scenario.zones)"
         }
-        record.hlc = HybridLogicalClock.reading(atMilliseconds: wallMilliseconds(seat))
+        record.hlc = ClockReading(at: wallTime(seat))
         do {
             let machine = try GossipMachine(scenario.configuration, me: record, seed: random.next())
             let peer = SimulatedPeer(
@@ -189,9 +189,9 @@ package final class SimulatedCluster {
         return network.hosts[seat].process
     }
 
-    package func wallMilliseconds(_ seat: Int) -> UInt64 {
+    package func wallTime(_ seat: Int) -> WallTime {
         let now = Int64(Self.wallStart) + time / 1_000_000 + network.hosts[seat].clockOffset
-        return UInt64(max(0, now))
+        return WallTime(milliseconds: UInt64(max(0, now)))
     }
 
     // MARK: Inspection

@@ -8,7 +8,7 @@ package struct StoreFixture {
     package let slot = Slot(hash: 0)
 
     package static let milliseconds: UInt64 = 1_700_000_000_000
-    package static let now = Tick(milliseconds: milliseconds)
+    package static let now = Tick(at: WallTime(milliseconds: milliseconds))
 
     package init(limit: Int = 64 << 20, shards: Int? = 1) throws {
         store = try ByteStore(limit: limit, shards: shards, isExactLRU: true)
@@ -18,7 +18,8 @@ package struct StoreFixture {
 
     /// Returns a stamp that is `offset` milliseconds after the tests' fixed time.
     package static func stamp(_ offset: Int, origin: UInt32 = 1) -> Stamp {
-        Stamp(clock: (milliseconds &+ UInt64(bitPattern: Int64(offset))) << 16, origin: origin)
+        let time = WallTime(milliseconds: milliseconds) + .milliseconds(Int64(offset))
+        return Stamp(clock: ClockReading(at: time), origin: origin)
     }
 
     /// Returns a key whose hash is derived from `text` and falls into the given slot, or by default into the fixture's slot.
@@ -33,7 +34,7 @@ package struct StoreFixture {
 
     @discardableResult
     package func apply(_ key: TestKey, _ stamp: Stamp, bytes: Int = 10, ttl: Duration? = nil, now: Tick = now) -> WriteResult {
-        let value = [UInt8](repeating: UInt8(truncatingIfNeeded: stamp.milliseconds), count: bytes)
+        let value = [UInt8](repeating: UInt8(truncatingIfNeeded: stamp.time.milliseconds), count: bytes)
         return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: ttl, kind: .explicit, now: now)
     }
 

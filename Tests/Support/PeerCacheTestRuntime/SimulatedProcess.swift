@@ -1,4 +1,4 @@
-import PeerCacheCore
+package import PeerCacheCore
 package import PeerCacheTransport
 
 /// One operating-system process on a seeded ``TestRuntime``: its tasks, its event loop and its wall clock.
@@ -112,9 +112,9 @@ package final class SimulatedProcess: Sendable {
 }
 
 extension SimulatedProcess: SimulatedRuntime {
-    package var monotonicNanoseconds: Int64 { runtime.monotonicNanoseconds }
+    package var monotonicNow: MonotonicTime { runtime.monotonicNow }
 
-    package var wallNanoseconds: Int64 { runtime.wallNanoseconds + wallClockError.nanosecondsSaturating }
+    package var wallNow: WallTime { WallTime.distantPast + .nanoseconds(runtime.wallNanoseconds + wallClockError.nanosecondsSaturating) }
 
     package func nextRandomNumber() -> UInt64 {
         runtime.nextRandomNumber()

@@ -116,7 +116,7 @@ package final class TestRuntime: Sendable {
 
     /// Runs `body`, and every task that it starts, on a new runtime.
     package static func run(_ body: @Sendable () async throws -> Void) async throws {
-        let now = Int64(ClusterClock.wallMilliseconds) * 1_000_000
+        let now = Int64(ClusterClock.wallNow.milliseconds) * 1_000_000
         try await TestRuntime(seed: PeerRandom.number(), wallStartNanoseconds: now, yieldsToOtherThreads: true).run(body)
     }
 
@@ -242,6 +242,10 @@ package final class TestRuntime: Sendable {
 }
 
 extension TestRuntime: SimulatedRuntime {
+    package var monotonicNow: MonotonicTime { MonotonicTime(nanoseconds: monotonicNanoseconds) }
+
+    package var wallNow: WallTime { WallTime.distantPast + .nanoseconds(wallNanoseconds) }
+
     package var monotonicNanoseconds: Int64 { state.withLock { $0.now } }
 
     package var wallNanoseconds: Int64 { wallStartNanoseconds + monotonicNanoseconds - Self.startNanoseconds }

@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import PeerCache
+import PeerCacheCore
 import PeerCacheTesting
 import PeerCacheTransport
 import ServiceLifecycle
@@ -17,8 +18,8 @@ struct ConditionTimeoutError: Error, CustomStringConvertible {
 /// A simulated test uses virtual time, and checks the condition whenever the peers have made progress. A real-time test polls the
 /// condition.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
-    let deadline = ClusterClock.monotonicNanoseconds + Int64(seconds) * 1_000_000_000
-    while ClusterClock.monotonicNanoseconds < deadline {
+    let deadline = ClusterClock.monotonicNow + .seconds(Int64(seconds))
+    while ClusterClock.monotonicNow < deadline {
         if try await condition() {
             return
         }

@@ -98,7 +98,7 @@ struct LoadingFixture: Sendable {
 
     /// Stores `value` directly on every peer, as if it had been written `seconds` ago.
     func storeOnAllPeers(_ value: String, _ key: Int = 1, secondsAgo seconds: UInt64) {
-        let clock = (peers[0].cluster.clock.reading() >> 16 - seconds * 1000) << 16
+        let clock = ClockReading(at: peers[0].cluster.time - .seconds(Int64(seconds)))
         for cache in caches {
             let key = cache.untyped.descriptor.key(key.keyBytes)
             let ttl = cache.untyped.descriptor.options.ttl

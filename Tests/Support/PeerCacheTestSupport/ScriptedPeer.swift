@@ -126,7 +126,7 @@ final class ScriptedPeer: Sendable {
             guard request.id != 0, let status = script(request.kind) else { return }
             var body: [UInt8] = []
             if request.kind == .slotReport, status == .ok {
-                let emptyReport = SlotReport(origin: 0, slots: SlotSet()) { _ in nil }
+                let emptyReport = SlotReport(origin: .zero, slots: SlotSet()) { _ in nil }
                 body = PayloadEncoder.reportResponse(emptyReport, clearWatermarks: [])
             }
             body.withUnsafeBytes { bytes in

@@ -5,12 +5,12 @@ package import PeerCacheProtocol
 package struct OwnedRequest: Hashable, Sendable {
     package var kind: RequestKind
     package var id: UInt64 = 0
-    package var deadlineMilliseconds: UInt32 = 0
+    package var timeout: TimeSpan?
     package var cache: [UInt8] = []
     package var fingerprint: UInt32 = 0
     package var key: [UInt8] = []
     package var value: [UInt8] = []
-    package var ttlMilliseconds: UInt64?
+    package var ttl: TimeToLive?
     package var stamp = Stamp.zero
     package var flags: UInt32 = 0
     package var chunkedBytes: UInt64 = 0
@@ -26,12 +26,12 @@ package struct OwnedRequest: Hashable, Sendable {
     init(_ wire: WireRequest) {
         kind = wire.kind
         id = wire.id
-        deadlineMilliseconds = wire.deadlineMilliseconds
+        timeout = wire.timeout
         cache = Array(wire.cache)
         fingerprint = wire.fingerprint
         key = Array(wire.key)
         value = Array(wire.value)
-        ttlMilliseconds = wire.ttlMilliseconds
+        ttl = wire.ttl
         stamp = wire.stamp
         flags = wire.flags.rawValue
         chunkedBytes = wire.chunkedBytes
@@ -47,11 +47,11 @@ package struct OwnedRequest: Hashable, Sendable {
                 value.withUnsafeBytes { value in
                     var wire = WireRequest(kind: kind, cache: cache)
                     wire.id = id
-                    wire.deadlineMilliseconds = deadlineMilliseconds
+                    wire.timeout = timeout
                     wire.fingerprint = fingerprint
                     wire.key = key
                     wire.value = value
-                    wire.ttlMilliseconds = ttlMilliseconds
+                    wire.ttl = ttl
                     wire.stamp = stamp
                     wire.flags = RequestFlags(rawValue: flags)
                     wire.chunkedBytes = chunkedBytes

@@ -6,14 +6,14 @@ package struct OwnedResponse: Hashable, Sendable {
     package var id: UInt64
     package var status: ResponseStatus
     package var value: [UInt8] = []
-    package var ttlMilliseconds: UInt64?
+    package var ttl: TimeToLive?
     package var stamp = Stamp.zero
     package var chunkedBytes: UInt64 = 0
     package var message: [UInt8] = []
     package var placement: UInt64 = 0
     package var lease: UInt64 = 0
     package var nearNumber: UInt64 = 0
-    package var replicatedThrough: UInt64 = 0
+    package var replicatedThrough = ClockReading.zero
     package var miss: WireMiss?
     package var tags: [UInt8] = []
 
@@ -25,7 +25,7 @@ package struct OwnedResponse: Hashable, Sendable {
     init(_ wire: WireResponse) {
         self.init(id: wire.id, status: wire.status)
         value = Array(wire.value)
-        ttlMilliseconds = wire.ttlMilliseconds
+        ttl = wire.ttl
         stamp = wire.stamp
         chunkedBytes = wire.chunkedBytes
         message = Array(wire.message)
@@ -42,7 +42,7 @@ package struct OwnedResponse: Hashable, Sendable {
             message.withUnsafeBytes { message in
                 var wire = WireResponse(id: id, status: status)
                 wire.value = value
-                wire.ttlMilliseconds = ttlMilliseconds
+                wire.ttl = ttl
                 wire.stamp = stamp
                 wire.chunkedBytes = chunkedBytes
                 wire.message = message

@@ -55,7 +55,8 @@ package struct RandomMessages {
     package func request(using random: inout some RandomNumberGenerator) -> OwnedRequest {
         var request = OwnedRequest(kind: RequestKind(rawValue: UInt32(1 + random.next() % 8)) ?? .get)
         request.id = number(using: &random)
-        request.deadlineMilliseconds = UInt32(truncatingIfNeeded: number(using: &random))
+        let timeoutMilliseconds = UInt32(truncatingIfNeeded: number(using: &random))
+        request.timeout = timeoutMilliseconds == 0 ? nil : .milliseconds(Int64(timeoutMilliseconds))
         request.cache = cache(using: &random)
         request.fingerprint = random.next() % 4 == 0 ? UInt32(truncatingIfNeeded: number(using: &random)) : 0
         request.key = bytes(upTo: WireLimits.keyBytesMax, using: &random)
@@ -67,7 +68,7 @@ package struct RandomMessages {
                 bytes(upTo: 64, using: &random).withUnsafeBytes { WireKeys.append($0, to: &request.value) }
             }
         }
-        request.ttlMilliseconds = ttl(using: &random)
+        request.ttl = ttl(using: &random)
         request.stamp = stamp(using: &random)
         request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.usesNear.rawValue : 0)
         if random.next() % 8 == 0 {
@@ -92,7 +93,7 @@ package struct RandomMessages {
     package func response(using random: inout some RandomNumberGenerator) -> OwnedResponse {
         var response = OwnedResponse(id: number(using: &random), status: status(using: &random))
         response.value = bytes(upTo: valueBytesMax, using: &random)
-        response.ttlMilliseconds = ttl(using: &random)
+        response.ttl = ttl(using: &random)
         response.stamp = stamp(using: &random)
         if random.next() % 8 == 0 {
             response.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1)
@@ -107,7 +108,7 @@ package struct RandomMessages {
             response.nearNumber = number(using: &random)
         }
         if random.next() % 2 == 0 {
-            response.replicatedThrough = number(using: &random)
+            response.replicatedThrough = reading(using: &random)
         }
         if random.next() % 2 == 0 {
             response.miss = WireMiss.allCases.randomElement(using: &random)
@@ -134,9 +135,9 @@ package struct RandomMessages {
             let step = Accusation.Step(rawValue: UInt8(random.next() % 3)) ?? .accuse
             return .accusation(Accusation(step, id(using: &random), incarnation: incarnation(using: &random)))
         case 6:
-            return .digest(TableDigest(low: placement, high: sequence, cutoff: number(using: &random)))
+            return .digest(TableDigest(low: placement, high: sequence, cutoff: reading(using: &random)))
         case 7:
-            return .ranges(cutoff: placement, sums: (0..<64).map { _ in number(using: &random) })
+            return .ranges(cutoff: ClockReading(rawValue: placement), sums: (0..<64).map { _ in number(using: &random) })
         case 8:
             let ids = Set((0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in id(using: &random) }).sorted()
             let entries = ids.map { id in
@@ -152,7 +153,7 @@ package struct RandomMessages {
                     through: PeerID(high: .max, low: number(using: &random)),
                     entries: entries,
                     isComplete: random.next() % 2 == 0,
-                    cutoff: placement
+                    cutoff: ClockReading(rawValue: placement)
                 )
             )
         case 9:
@@ -186,7 +187,7 @@ package struct RandomMessages {
     package func member(using random: inout some RandomNumberGenerator) -> Member {
         let status = MemberStatus(rawValue: UInt8(random.next() % 5)) ?? .alive
         let cause = status == .dead ? DeathCause(rawValue: UInt8(random.next() % 3)) : nil
-        return Member(record(using: &random), status: status, cause: cause, since: number(using: &random))
+        return Member(record(using: &random), status: status, cause: cause, since: reading(using: &random))
     }
 
     package func record(using random: inout some RandomNumberGenerator) -> MemberRecord {
@@ -201,8 +202,8 @@ package struct RandomMessages {
         record.metadata = bytes(upTo: 512, using: &random)
         record.versionLow = UInt16(truncatingIfNeeded: number(using: &random))
         record.versionHigh = UInt16.random(in: record.versionLow...(.max), using: &random)
-        record.hlc = number(using: &random)
-        record.started = number(using: &random)
+        record.hlc = reading(using: &random)
+        record.started = reading(using: &random)
         return record
     }
 
@@ -244,13 +245,18 @@ package struct RandomMessages {
         ResponseStatus(rawValue: UInt32(1 + random.next() % 22)) ?? .ok
     }
 
-    /// Never returns `UInt64.max`, which cannot be encoded. The wire format adds 1 to every TTL, so that 0 can stand for nil.
-    private func ttl(using random: inout some RandomNumberGenerator) -> UInt64? {
-        random.next() % 2 == 0 ? nil : min(number(using: &random), .max - 1)
+    /// Never returns `TimeToLive.max`, which cannot be encoded. The wire format adds 1 to every TTL, so that 0 can stand for nil.
+    private func ttl(using random: inout some RandomNumberGenerator) -> TimeToLive? {
+        guard random.next() % 2 != 0 else { return nil }
+        return min(TimeToLive(milliseconds: number(using: &random)), WireLimits.ttlMax)
+    }
+
+    private func reading(using random: inout some RandomNumberGenerator) -> ClockReading {
+        ClockReading(rawValue: number(using: &random))
     }
 
     private func stamp(using random: inout some RandomNumberGenerator) -> Stamp {
-        Stamp(clock: number(using: &random), origin: UInt32(truncatingIfNeeded: random.next()))
+        Stamp(clock: reading(using: &random), origin: UInt32(truncatingIfNeeded: random.next()))
     }
 
     private func text(using random: inout some RandomNumberGenerator) -> String {

@@ -1,9 +1,10 @@
+package import PeerCacheCore
 package import PeerCacheProtocol
 
 /// Encodes and decodes single frames for tests and fuzzers.
 package enum SampleFrame {
     /// Returns a complete frame, consisting of the length, the clock and the messages in the given order.
-    package static func bytes(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] {
+    package static func bytes(of messages: [OwnedMessage], reading: ClockReading = .zero) -> [UInt8] {
         var frame = [UInt8](repeating: 0, count: WireEncoder.headerBytes)
         for message in messages {
             message.encode { count, write in
@@ -18,15 +19,15 @@ package enum SampleFrame {
         }
         frame.withUnsafeMutableBytes { bytes in
             if let base = bytes.baseAddress {
-                WireEncoder.writeHeader(into: base, frameBytes: bytes.count, hlc: hlc)
+                WireEncoder.writeHeader(into: base, frameBytes: bytes.count, reading: reading)
             }
         }
         return frame
     }
 
-    /// Like ``bytes(of:hlc:)``, but without the length prefix.
-    package static func payload(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] {
-        Array(bytes(of: messages, hlc: hlc)[WireLimits.frameLengthBytes...])
+    /// Like ``bytes(of:reading:)``, but without the length prefix.
+    package static func payload(of messages: [OwnedMessage], reading: ClockReading = .zero) -> [UInt8] {
+        Array(bytes(of: messages, reading: reading)[WireLimits.frameLengthBytes...])
     }
 
     /// Prepends the length prefix to a payload.

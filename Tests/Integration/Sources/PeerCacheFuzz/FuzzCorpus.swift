@@ -1,4 +1,5 @@
 import Foundation
+import PeerCacheCore
 import PeerCacheTestTools
 import PeerCacheWireSamples
 
@@ -10,7 +11,7 @@ enum FuzzCorpus {
         let samples = RandomMessages()
         for number in 0..<64 {
             let message = number % 8 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
-            try write(.frame, number, SampleFrame.payload(of: [message], hlc: random.next()), folder)
+            try write(.frame, number, SampleFrame.payload(of: [message], reading: ClockReading(rawValue: random.next())), folder)
         }
         for number in 0..<8 {
             let frames = (0..<3).flatMap { _ in SampleFrame.bytes(of: [samples.message(using: &random)]) }

@@ -128,7 +128,7 @@ enum FuzzTarget: UInt8, CaseIterable {
             }
             messages.append(message)
         }
-        var payload = SampleFrame.payload(of: messages, hlc: random.next())
+        var payload = SampleFrame.payload(of: messages, reading: ClockReading(rawValue: random.next()))
         require(SampleFrame.decode(payload, with: decoder) == .success(messages.inDeliveryOrder), "round trip of \(messages)")
         payload[Int(random.next() % UInt64(payload.count))] ^= UInt8(truncatingIfNeeded: random.next())
         frame(payload)
@@ -186,7 +186,7 @@ enum FuzzTarget: UInt8, CaseIterable {
             }
         }
         var splitter = FrameSplitter()
-        splitter.push(outbound.take(hlc: random.next()))
+        splitter.push(outbound.take(reading: ClockReading(rawValue: random.next())))
         var received: [OwnedMessage] = []
         do throws(WireError) {
             while let frame = try splitter.next() {
@@ -228,7 +228,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         limits.valueBytesMax = 4096
         limits.assemblyBytesMax = 16_384
         var assembly = ValueAssembly(limits: limits)
-        var now: Int64 = 0
+        var now = MonotonicTime.zero
         while !input.isEmpty {
             let step = input.byte()
             let id = UInt64(step >> 4)
@@ -240,7 +240,7 @@ enum FuzzTarget: UInt8, CaseIterable {
                     isResponse
                     ? .response(StoredResponse(WireResponse(id: 1, status: .ok)))
                     : .request(StoredRequest(WireRequest(kind: .set, cache: .empty)))
-                _ = assembly.begin(id: id, header: header, bytes: bytes, nowNanoseconds: now)
+                _ = assembly.begin(id: id, header: header, bytes: bytes, now: now)
             case 1:
                 let chunk = [UInt8](repeating: step, count: Int(input.byte()) * 16)
                 let complete = chunk.withUnsafeBytes { try? assembly.add($0, id: id, isResponse: isResponse) }
@@ -250,8 +250,8 @@ enum FuzzTarget: UInt8, CaseIterable {
             case 2:
                 assembly.cancel(id: id)
             default:
-                now &+= Int64(input.byte()) * 100_000_000
-                assembly.expire(nowNanoseconds: now)
+                now += TimeSpan.milliseconds(100) * Int(input.byte())
+                assembly.expire(now: now)
             }
         }
     }
@@ -263,14 +263,14 @@ enum FuzzTarget: UInt8, CaseIterable {
         var ids: [UInt64] = []
         var inUse: [UInt64: UInt64] = [:]
         var waiters: UInt64 = 0
-        var now: Int64 = 0
+        var now = MonotonicTime.zero
         while !input.isEmpty {
             let step = input.byte()
             let id = ids.isEmpty ? 0 : ids[Int(step >> 3) % ids.count]
             switch step & 7 {
             case 0, 1, 2:
                 waiters += 1
-                guard let new = table.insert(waiters, sentNanoseconds: now, deadlineNanoseconds: now + Int64(input.byte()))
+                guard let new = table.insert(waiters, sentAt: now, deadline: now + .nanoseconds(Int64(input.byte())))
                 else { continue }
                 require(new != 0 && inUse.updateValue(waiters, forKey: new) == nil, "an ID was reused")
                 ids.append(new)
@@ -279,8 +279,8 @@ enum FuzzTarget: UInt8, CaseIterable {
                     require(inUse.removeValue(forKey: id) == taken, "take")
                 }
             case 6:
-                now += Int64(input.byte())
-                for (id, waiter) in table.takeExpired(nowNanoseconds: now, sentBefore: now - Int64(input.byte())) {
+                now += .nanoseconds(Int64(input.byte()))
+                for (id, waiter) in table.takeExpired(now: now, sentBefore: now - .nanoseconds(Int64(input.byte()))) {
                     require(inUse.removeValue(forKey: id) == waiter, "expired")
                 }
             default:

@@ -18,7 +18,7 @@ enum GossipFuzz {
         guard var machine = try? GossipMachine(configuration, me: record, seed: random.next()) else {
             fatalError("fuzz: configuration")
         }
-        var now = Instant(nanoseconds: 0, hlc: 1_700_000_000_000 << 16)
+        var now = Instant(monotonic: .zero, reading: ClockReading(at: WallTime(milliseconds: 1_700_000_000_000)))
         var effects: [GossipMachine.Effect] = []
         var connections: [(id: ConnectionID, peer: PeerID)] = []
         var dials: [ConnectionID] = []
@@ -26,7 +26,8 @@ enum GossipFuzz {
         var wasLeft = false
 
         while !random.isEmpty {
-            now = Instant(nanoseconds: now.nanoseconds + Int64(random.next() % 3_000_000_000), hlc: now.hlc &+ (random.next() % 5000) << 16)
+            now.monotonic += .nanoseconds(Int64(random.next() % 3_000_000_000))
+            now.reading = now.reading.later(by: .milliseconds(Int64(random.next() % 5_000)))
             effects.removeAll(keepingCapacity: true)
             let input = draw(&random, samples, &connections, &dials, &accepted)
             machine.handle(input, now: now, into: &effects)
@@ -122,7 +123,7 @@ enum GossipFuzz {
         for member in view.members {
             require(member.record.problem == nil, "invalid member record")
             require((member.status == .dead) == (member.cause != nil), "cause")
-            require(member.status.isPresent ? member.since == 0 : member.since <= now.hlc, "since")
+            require(member.status.isPresent ? member.since == .zero : member.since <= now.reading, "since")
             if member.status.isPresent {
                 require(tags.insert(member.record.id.originTag).inserted, "duplicate origin tag")
             }

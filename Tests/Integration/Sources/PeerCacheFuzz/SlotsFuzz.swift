@@ -9,7 +9,7 @@ internal import PeerCacheStore
 /// eviction watermark.
 struct SlotsFuzz {
     private static let peers = (1...4).map { PeerID(high: UInt64($0), low: UInt64($0) << 32 | 7) }
-    private static let start: UInt64 = 1_700_000_000_000
+    private static let start = WallTime(milliseconds: 1_700_000_000_000)
     /// The slots in which the test keys are stored. Messages also refer to other slots, which are empty.
     private static let slots = (0..<4).compactMap { Slot(index: $0) }
     private static let quorumSizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)
@@ -28,7 +28,7 @@ struct SlotsFuzz {
     private var voter: VoterMachine
     private var replicaCalls: [(id: ReplicaMachine.CallID, request: ReplicaMachine.Request)] = []
     private var voterCalls: [(id: VoterMachine.CallID, request: VoterMachine.Request)] = []
-    private var now = Instant(nanoseconds: 1, hlc: start << 16)
+    private var now = Instant(monotonic: MonotonicTime(nanoseconds: 1), reading: ClockReading(at: start))
     private var changes = 0
 
     private init() throws {
@@ -68,7 +68,8 @@ struct SlotsFuzz {
     // MARK: Steps
 
     private mutating func step(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
-        now = Instant(nanoseconds: now.nanoseconds + Int64(random.next() % 3_000_000_000), hlc: now.hlc &+ (random.next() % 5_000) << 16)
+        now.monotonic += .nanoseconds(Int64(random.next() % 3_000_000_000))
+        now.reading = now.reading.later(by: .milliseconds(Int64(random.next() % 5_000)))
         switch random.next() % 12 {
         case 0, 1, 2:
             answerReplica(&random, local, other)
@@ -155,14 +156,18 @@ struct SlotsFuzz {
         switch request {
         case .report(let slots, _), .missed(let slots, _):
             let flags = random.next()
-            var copy = SlotCopy(origin: random.next() % 4, term: random.next(), rank: UInt8(truncatingIfNeeded: flags >> 8))
+            var copy = SlotCopy(
+                origin: ClockReading(rawValue: random.next() % 4),
+                term: ClockReading(rawValue: random.next()),
+                rank: UInt8(truncatingIfNeeded: flags >> 8)
+            )
             copy.isComplete = flags & 1 == 0
             copy.isStale = flags & 2 != 0
             copy.isLastOwner = flags & 4 != 0
             copy.isEmpty = flags & 8 != 0
             copy.isServing = flags & 16 == 0
             let reported = random.next() % 2 == 0 ? slots : drawSlots(&random)
-            let reply = SlotReport(origin: random.next() % 4, slots: reported) { _ in copy }
+            let reply = SlotReport(origin: ClockReading(rawValue: random.next() % 4), slots: reported) { _ in copy }
             let bytes = PayloadEncoder.reportResponse(reply, clearWatermarks: [(PeerStore.name, PeerStore.stamp(&random))])
             if let read = mutated(bytes, &random, { try? PayloadDecoder.reportResponse($0) { _, _ in } }) {
                 answer = .reported(read)
@@ -207,11 +212,11 @@ struct SlotsFuzz {
             reply.previouslyVoted = drawSlots(&random)
             reply.bootstrapped = drawSlots(&random)
             reply.empty = drawSlots(&random)
-            let group = SlotsSince(since: random.next(), slots: drawSlots(&random))
+            let group = SlotsSince(since: ClockReading(rawValue: random.next()), slots: drawSlots(&random))
             if random.next() % 2 == 0 {
                 reply.discardTimes = [group]
             }
-            reply.since = random.next() % 4
+            reply.since = ClockReading(rawValue: random.next() % 4)
             let bytes = PayloadEncoder.sealAnswer(reply, clearWatermarks: [(PeerStore.name, PeerStore.stamp(&random))])
             if let read = mutated(bytes, &random, { try? PayloadDecoder.sealAnswer($0) { _, _ in } }) {
                 answer = .sealed(read)
@@ -231,7 +236,13 @@ struct SlotsFuzz {
         guard let sizes = Self.quorumSizes else { return }
         let slots = drawSlots(&random)
         let lists = drawLists(&random)
-        let seal = Seal(placement: 0, slots: slots, lists: lists, since: random.next() % 4, isQuery: random.next() % 4 == 0)
+        let seal = Seal(
+            placement: 0,
+            slots: slots,
+            lists: lists,
+            since: ClockReading(rawValue: random.next() % 4),
+            isQuery: random.next() % 4 == 0
+        )
         let placement = voter.placement.digest
         let read = mutated(PayloadEncoder.seal(seal, sizes), &random) { try? PayloadDecoder.seal($0, placement: placement) }
         guard let read, let answer = voter.answer(read.0) else { return }
@@ -313,10 +324,10 @@ struct SlotsFuzz {
             let voters = random.next() % 8 == 0 ? drawn : Set(drawn).sorted()  // Sort the set, because its order is not deterministic.
             let list = VoterList(
                 voters: voters,
-                since: random.next() % 4,
-                adoptedAt: random.next(),
+                since: ClockReading(rawValue: random.next() % 4),
+                adoptedAt: ClockReading(rawValue: random.next()),
                 votedPlacements: drawPlacements(&random),
-                votedAt: (0..<random.next() % 4).map { _ in random.next() % 4 },
+                votedAt: (0..<random.next() % 4).map { _ in ClockReading(rawValue: random.next() % 4) },
                 closingPlacements: drawPlacements(&random)
             )
             return OpenList(list: list, slots: drawSlots(&random).slots)
@@ -336,7 +347,7 @@ struct SlotsFuzz {
         static let name = Array("c".utf8)
         let store: ByteStore
         let cache: CacheIndex
-        let now = Tick(milliseconds: start)
+        let now = Tick(at: start)
 
         init() throws {
             store = try ByteStore(limit: storeBytes, shards: 1)
@@ -345,12 +356,17 @@ struct SlotsFuzz {
 
         /// Returns a stamp that is usually within the acceptable range.
         static func stamp(_ random: inout FuzzRandom) -> Stamp {
-            let clock = random.next() % 8 == 0 ? random.next() : (start - random.next() % 100_000) << 16
+            let clock: ClockReading
+            if random.next() % 8 == 0 {
+                clock = ClockReading(rawValue: random.next())
+            } else {
+                clock = ClockReading(at: start - .milliseconds(Int64(random.next() % 100_000)))
+            }
             return Stamp(clock: clock, origin: UInt32(truncatingIfNeeded: random.next()))
         }
 
         static func accepts(_ stamp: Stamp) -> Bool {
-            stamp.milliseconds <= start + 1_000
+            stamp.time <= start + .seconds(1)
         }
 
         static func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
@@ -376,7 +392,7 @@ struct SlotsFuzz {
             let id = KeyID(hash: key.withUnsafeBytes { Self.hash($0) }, cache: cache)
             switch random.next() % 4 {
             case 0:
-                let keep = Tick(milliseconds: start + 100_000)
+                let keep = Tick(at: start + .seconds(100))
                 key.withUnsafeBytes { _ = store.applyTombstone(id, $0.bytes, stamp: stamp, keepUntil: keep, now: now) }
             case 1:
                 store.raiseWatermark(of: id.bucket, to: stamp)

@@ -225,7 +225,7 @@ import Testing
         )
         let entry = TierEntry(
             key: Array("peercache:1:a:b".utf8),
-            value: TierRecord(Stamp(clock: 1, origin: 1), .removal).bytes,
+            value: TierRecord(Stamp(clock: ClockReading(rawValue: 1), origin: 1), .removal).bytes,
             lifetime: nil
         )
         _ = try await store.connect()

@@ -113,7 +113,11 @@ extension ScriptedQuorum {
             handleLoss(of: envelope)
             return
         }
-        _ = peers[receiver].clock.merge(reading(sender), wallMilliseconds: wallMilliseconds(receiver), offsetMillisecondsMax: 10_000)
+        _ = peers[receiver].clock.merge(
+            reading(sender),
+            at: WallTime(milliseconds: wallMilliseconds(receiver)),
+            offsetMax: .milliseconds(10_000)
+        )
 
         switch envelope.message {
         case .seal(let call, let bytes, let placement):

@@ -90,7 +90,7 @@ extension ScriptedQuorum {
         list.adoptedAt = reading(peer)
         list.closingPlacements = []
         list.votedPlacements = (list.votedPlacements + [machine.placement.digest]).suffix(VoterList.placementsMax)
-        list.votedAt = (list.votedAt + [0]).suffix(VoterList.placementsMax)
+        list.votedAt = (list.votedAt + [.zero]).suffix(VoterList.placementsMax)
         peers[peer].machine.lists[slot.index] = OpenLists(known.lists.filter { $0.voters != voters } + [list])
     }
 

@@ -49,8 +49,8 @@ extension ScriptedQuorum {
     }
 
     /// Starts a write, or a removal if `value` is nil.
-    mutating func beginSet(_ value: Int?, at caller: Int, ttlMilliseconds: Int? = nil) -> Int {
-        begin(.write, at: caller, content: Content(value: value, ttlMilliseconds: ttlMilliseconds))
+    mutating func beginSet(_ value: Int?, at caller: Int, ttl: Int? = nil) -> Int {
+        begin(.write, at: caller, content: Content(value: value, ttl: ttl))
     }
 
     mutating func beginGet(at caller: Int) -> Int {
@@ -98,14 +98,14 @@ extension ScriptedQuorum {
         at caller: Int,
         asking queried: [Int],
         reaching reached: [Int]? = nil,
-        ttlMilliseconds: Int? = nil
+        ttl: Int? = nil
     ) -> Int {
-        let id = beginSet(value, at: caller, ttlMilliseconds: ttlMilliseconds)
+        let id = beginSet(value, at: caller, ttl: ttl)
         drive(id, asking: queried, reaching: reached ?? queried)
         return id
     }
 
-    /// Like ``set(_:at:asking:reaching:ttlMilliseconds:)``, but returns the outcome of the write.
+    /// Like ``set(_:at:asking:reaching:ttl:)``, but returns the outcome of the write.
     mutating func write(_ value: Int?, at caller: Int, asking queried: [Int], reaching reached: [Int]? = nil) -> Outcome {
         let id = set(value, at: caller, asking: queried, reaching: reached)
         return outcome(id)

@@ -6,7 +6,7 @@ import PeerCacheStore
 extension ScriptedQuorum {
     mutating func step(_ peer: Int, _ input: VoterMachine.Input) {
         var effects: [VoterMachine.Effect] = []
-        let instant = Instant(nanoseconds: now, hlc: reading(peer))
+        let instant = Instant(monotonic: MonotonicTime(nanoseconds: now), reading: reading(peer))
         peers[peer].machine.handle(input, now: instant, into: &effects)
         discardSuccessors(peer)
         for effect in effects {
@@ -172,7 +172,7 @@ extension ScriptedQuorum {
                 let keepUntil = isRejected ? now : Tick(now.value &+ 9_375)
                 return store.applyTombstone(id, bytes.bytes, stamp: stamp, keepUntil: keepUntil, now: now)
             }
-            let ttl = isRejected ? .zero : content.ttlMilliseconds.map { Duration.milliseconds($0) }
+            let ttl = isRejected ? .zero : content.ttl.map { Duration.milliseconds($0) }
             return withUnsafeBytes(of: Int64(value)) {
                 store.apply(id, bytes.bytes, value: $0.bytes, stamp: stamp, ttl: ttl, kind: .explicit, now: now)
             }

@@ -29,7 +29,7 @@ struct ScriptedQuorum {
     struct Content: Hashable {
         /// The value, or nil for a tombstone.
         var value: Int?
-        var ttlMilliseconds: Int?
+        var ttl: Int?
     }
 
     let key: ScriptedKey
@@ -177,17 +177,17 @@ struct ScriptedQuorum {
         1_700_000_000_000 + UInt64(now / 1_000_000) + peers[peer].offset
     }
 
-    func reading(_ peer: Int) -> UInt64 {
-        peers[peer].clock.reading(wallMilliseconds: wallMilliseconds(peer))
+    func reading(_ peer: Int) -> ClockReading {
+        peers[peer].clock.reading(at: WallTime(milliseconds: wallMilliseconds(peer)))
     }
 
     func tick(_ peer: Int) -> Tick {
-        Tick(milliseconds: HybridLogicalClock.milliseconds(of: reading(peer)))
+        Tick(at: reading(peer).time)
     }
 
     mutating func makeStamp(_ peer: Int, above stamp: Stamp) -> Stamp {
         let wall = wallMilliseconds(peer)
-        let clock = peers[peer].clock.nextReading(above: stamp.clock, wallMilliseconds: wall)
+        let clock = peers[peer].clock.nextReading(above: stamp.clock, at: WallTime(milliseconds: wall))
         return Stamp(clock: clock, origin: peers[peer].id.originTag)
     }
 }

@@ -1,0 +1,8 @@
+// These conversions are for the edges at which a duration becomes a number, such as a call to NIO or a message to the user.
+extension Duration {
+    /// The duration in nanoseconds, clamped to ±`Int64.max`.
+    @inlinable package var nanosecondsSaturating: Int64 { TimeSpan(self).nanoseconds }
+
+    /// The duration in milliseconds, rounded up. It is at least zero, and at most the milliseconds of ``TimeSpan/max``.
+    @inlinable package var millisecondsRoundedUp: Int64 { TimeSpan(self).millisecondsRoundedUp }
+}
