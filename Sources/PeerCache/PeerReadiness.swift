@@ -19,19 +19,33 @@ public struct PeerReadiness: Sendable, Hashable, Codable {
     public var reasons: [String]
 }
 
+/// The reasons why a peer is not ready, with the distinction that the admin page needs.
+struct UnreadyReasons: Sendable {
+    var all: [String]
+    /// The reasons in ``all`` that say that another peer refuses to let this one join.
+    var joinRejections: [String] = []
+}
+
 extension CachePeer {
     /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
     public var readiness: PeerReadiness {
+        let reasons = unreadyReasons.all
+        return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
+    }
+
+    var unreadyReasons: UnreadyReasons {
         let phase = cluster.lifecycle.currentPhase
         let routing = cluster.routing
-        var reasons = startupReasons(in: phase, routing)
+        var reasons = UnreadyReasons(all: startupReasons(in: phase, routing))
         if cluster.isObserver {
-            reasons += observerReasons(routing)
+            reasons.all += observerReasons(routing)
         } else {
-            reasons += membershipReasons(in: phase, routing)
-            reasons += replicationReasons(in: phase, routing)
+            let membership = membershipReasons(in: phase, routing)
+            reasons.all += membership.all
+            reasons.joinRejections = membership.joinRejections
+            reasons.all += replicationReasons(in: phase, routing)
         }
-        return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
+        return reasons
     }
 
     /// The reasons for not being ready that apply to both members and observers.
@@ -70,8 +84,9 @@ extension CachePeer {
     }
 
     /// The reasons why a member has not found or reached the other members.
-    private func membershipReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+    private func membershipReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> UnreadyReasons {
         var reasons: [String] = []
+        var joinRejections: [String] = []
         if routing.view != nil, routing.placement.isEmpty {
             reasons.append("no peer holds slots: all have weight 0 or are leaving")
         }
@@ -93,9 +108,11 @@ extension CachePeer {
         case .undiscovered:
             reasons.append("`discovery` has not returned a result yet; see the log for the cause")
         case .foreign(let address, let reason):
-            reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
+            let rejection = "no other peer was found, and \(address) cannot be joined: \(reason.advice)"
+            reasons.append(rejection)
+            joinRejections.append(rejection)
         }
-        return reasons
+        return UnreadyReasons(all: reasons, joinRejections: joinRejections)
     }
 
     /// The reasons why a member cannot serve all of its slots.

@@ -186,7 +186,7 @@ final class RecentStatistics: Sendable {
             zone: configuration.identity.zone,
             address: record?.address.description ?? "",
             seconds: seconds(since: history.startedAt ?? now.takenAt),
-            reasons: stats.notReadyReasons,
+            reasons: stats.unreadyReasons.all,
             digest: String(routing.digest, radix: 16),
             digestSeconds: seconds(since: history.digest?.since ?? now.takenAt),
             ownedSlots: routing.myIndex.map { routing.placement.ownedSlotCounts[$0] } ?? 0,
@@ -216,7 +216,8 @@ final class RecentStatistics: Sendable {
             hitsGainedByDouble: now.missRatioEstimate.gainedByDouble - baseline.missRatioEstimate.gainedByDouble,
             unconfirmedRemovals: stats.pendingRemovals,
             settings: PeerStatus.Settings(configuration),
-            redisClients: redisPorts.recent
+            redisClients: redisPorts.recent,
+            joinRejections: stats.unreadyReasons.joinRejections
         )
     }
 

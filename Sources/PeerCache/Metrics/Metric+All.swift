@@ -94,7 +94,7 @@ extension Metric {
     // MARK: The peer
 
     private static let peers: [Metric] = [
-        gauge("ready", "1 if the peer is ready, otherwise 0") { $0.notReadyReasons.isEmpty ? 1 : 0 },
+        gauge("ready", "1 if the peer is ready, otherwise 0") { $0.unreadyReasons.all.isEmpty ? 1 : 0 },
         gauge("members", "Peers that store keys, including this one") { Double($0.routing.view?.placed.count ?? 1) },
         gauge("owned_slots", "Slots owned by this peer, out of 16384") { stats in
             Double(stats.routing.myIndex.map { stats.routing.placement.ownedSlotCounts[$0] } ?? 0)

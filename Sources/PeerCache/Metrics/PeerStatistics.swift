@@ -8,7 +8,7 @@ internal import PeerCacheQuorum
 struct PeerStatistics: Sendable {
     let labels: MetricLabels
     let routing: Routing
-    let notReadyReasons: [String]
+    let unreadyReasons: UnreadyReasons
     let caches: [UntypedCache]
     let memory: StoreStatistics
     let missRatioEstimate: MissRatioEstimate
@@ -42,7 +42,7 @@ extension CachePeer {
         var stats = PeerStatistics(
             labels: metrics.labels,
             routing: cluster.routing,
-            notReadyReasons: readiness.reasons,
+            unreadyReasons: unreadyReasons,
             caches: engine.caches.all,
             memory: memory,
             missRatioEstimate: engine.store.missRatioEstimate(memory),

@@ -120,8 +120,8 @@ extension ClusterStatus {
         let unready = present.filter { $0.status != .leaving && !$0.unreadyReasons.isEmpty }
         guard let first = unready.first else { return nil }
 
-        // A rejected peer knows no other members, so it is the only peer in the list. `CachePeer.readiness` produces this reason.
-        if let reason = first.unreadyReasons.first(where: { $0.contains(" cannot be joined: ") }) {
+        // A rejected peer knows no other members, so it is the only peer in the list.
+        if let reason = first.reported?.joinRejection {
             return .wrong(
                 title: "\(first.title) cannot join the cluster",
                 detail: "\(Finding.capitalized(reason)).",

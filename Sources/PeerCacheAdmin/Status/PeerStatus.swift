@@ -52,6 +52,8 @@ package struct PeerStatus: Codable, Sendable {
     package var settings: Settings?
     /// The Redis port's statistics, or nil if the peer has no Redis port.
     package var redisClients: RedisClients?
+    /// The ``reasons`` that say that another peer refuses to let this one join. This is nil if the peer's version lacks the field.
+    package var joinRejections: [String]?
 
     package init(
         id: String,
@@ -89,7 +91,8 @@ package struct PeerStatus: Codable, Sendable {
         hitsGainedByDouble: Double? = nil,
         unconfirmedRemovals: Int? = nil,
         settings: Settings? = nil,
-        redisClients: RedisClients? = nil
+        redisClients: RedisClients? = nil,
+        joinRejections: [String]? = nil
     ) {
         self.id = id
         self.name = name
@@ -127,6 +130,16 @@ package struct PeerStatus: Codable, Sendable {
         self.unconfirmedRemovals = unconfirmedRemovals
         self.settings = settings
         self.redisClients = redisClients
+        self.joinRejections = joinRejections
+    }
+
+    /// The reason why another peer refuses to let this one join, if one does.
+    var joinRejection: String? {
+        if let joinRejections {
+            return joinRejections.first
+        }
+        // Older versions report only the text, whose wording can no longer change.
+        return reasons.first { $0.contains(" cannot be joined: ") }
     }
 
     /// One cache's activity on this peer in the last minute, and its current size.

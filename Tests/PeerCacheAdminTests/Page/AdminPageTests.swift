@@ -95,6 +95,17 @@ import PeerCacheTestTraits
         #expect(finding?.remedy.contains("Nothing to do") == false)
     }
 
+    @Test func reportedJoinRejectionIsFoundWhateverItsWording() {
+        var status = ClusterFixture.alone.status
+        status.members[0].updateStatus { report in
+            report.reasons = ["the peer is starting", "the secrets differ"]
+            report.joinRejections = ["the secrets differ"]
+        }
+        let finding = status.findings.first
+        #expect(finding?.title == "web-1 cannot join the cluster")
+        #expect(finding?.detail == "The secrets differ.")
+    }
+
     /// In this fixture, the database is down and one peer has crashed. The crash is recent, so the cluster still expects that peer to
     /// restart.
     @Test func failuresWithOneCauseShareOneFinding() throws {
