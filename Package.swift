@@ -126,7 +126,7 @@ let modules: [Target] = [
     .executableTarget(
         name: "peercache-node",
         dependencies: [
-            "PeerCache", "PeerCacheRedis", logging, lifecycle, configuration, unixSignals,
+            "PeerCache", "PeerCacheCore", "PeerCacheRedis", logging, lifecycle, configuration, unixSignals,
             product("ArgumentParser", of: "swift-argument-parser", trait: "Node"),
         ]
     ),

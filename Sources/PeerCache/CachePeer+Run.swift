@@ -277,7 +277,14 @@ extension CachePeer {
             }
             return address
         } catch let error as BindError {
-            throw PeerCacheError(.addressUnavailable, configuration.bindFailureMessage(at: error.address), underlying: error.underlying)
+            if let message = configuration.developmentPortsFailureMessage(lastTried: error.address) {
+                throw PeerCacheError(.addressUnavailable, message, underlying: error.underlying)
+            }
+            let problem = SettingProblem(
+                property: configuration.settingNames.bind,
+                text: ": cannot listen on \(error.address). Use a free port and an address of this machine."
+            )
+            throw PeerCacheError(.addressUnavailable, problem, underlying: error.underlying)
         } catch {
             await transport.stop()
             throw PeerCacheError(.invalidConfiguration, "\(error)", underlying: error)

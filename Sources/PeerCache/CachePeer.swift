@@ -64,7 +64,7 @@ public final class CachePeer: Service, Sendable {
         do {
             store = try ByteStore(limit: validated.storeBytes, policy: configuration.eviction.kind, shards: nil)
         } catch {
-            throw PeerCacheError(.invalidConfiguration, "memory: \(error)", underlying: error)
+            throw PeerCacheError(.invalidConfiguration, SettingProblem(property: "memory", text: ": \(error)"), underlying: error)
         }
         let cluster = Cluster(
             name: configuration.cluster,

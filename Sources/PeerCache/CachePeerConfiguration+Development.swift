@@ -46,11 +46,9 @@ extension CachePeerConfiguration {
         developmentScope = scope
     }
 
-    /// Says what to change if the peer cannot listen on an address.
-    func bindFailureMessage(at address: PeerAddress) -> String {
-        guard fallbackPortCount > 0, isInDevelopmentMode else {
-            return "\(settingNames.bind): cannot listen on \(address). Use a free port and an address of this machine."
-        }
+    /// The message for a peer that found none of the development ports free, or nil if the peer tries only one port.
+    func developmentPortsFailureMessage(lastTried address: PeerAddress) -> String? {
+        guard fallbackPortCount > 0, isInDevelopmentMode else { return nil }
         return """
             Cannot listen on any development port from \(bind.port) to \(address.port), which all users and checkouts share. \
             Stop an instance, or use another cluster name.

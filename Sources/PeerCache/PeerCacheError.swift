@@ -57,6 +57,8 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
     public var file: String
     /// The source line on which the error was created.
     public var line: Int
+    /// The parts of the message, if the error is about one setting.
+    package private(set) var settingProblem: SettingProblem?
 
     package init(_ code: Code, _ message: String, underlying: (any Error)? = nil, file: String = #fileID, line: Int = #line) {
         self.code = code
@@ -64,6 +66,11 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         self.underlying = underlying
         self.file = file
         self.line = line
+    }
+
+    package init(_ code: Code, _ problem: SettingProblem, underlying: (any Error)? = nil, file: String = #fileID, line: Int = #line) {
+        self.init(code, problem.message, underlying: underlying, file: file, line: line)
+        settingProblem = problem
     }
 
     /// A description that includes the code, the message and the underlying error.

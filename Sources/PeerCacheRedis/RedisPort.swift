@@ -98,7 +98,7 @@ public final class RedisPort: Service, Sendable {
 
     private static func validate(host: String, port: Int, password: String?, databases: [Database], connectionsMax: Int) throws {
         func invalid(_ setting: String, is value: String, advice: String) -> PeerCacheError {
-            PeerCacheError(.invalidConfiguration, "RedisPort: \(setting) is \(value); \(advice)")
+            PeerCacheError(.invalidConfiguration, SettingProblem(property: "RedisPort: \(setting)", value: value, advice: advice))
         }
 
         guard !host.isEmpty, !host.contains(where: { $0.isWhitespace || $0 == "/" }) else {
@@ -159,11 +159,8 @@ public final class RedisPort: Service, Sendable {
         do {
             try await listen()
         } catch {
-            throw PeerCacheError(
-                .addressUnavailable,
-                "RedisPort: cannot listen on \(host), port \(port); use a free port and a local address",
-                underlying: error
-            )
+            let text = ": cannot listen on \(host), port \(port); use a free port and a local address"
+            throw PeerCacheError(.addressUnavailable, SettingProblem(property: "RedisPort", text: text), underlying: error)
         }
         peer.logger.info("Redis port is open", metadata: ["peercache.address": "\(address ?? "")"])
         peer.monitor(redisPort: self) { [server] in server.counters }

@@ -1,38 +1,36 @@
 #if Node
 import PeerCache
+import PeerCacheCore
 
 /// Rewrites the library's messages to name command-line options and environment variables. Operators do not know the Swift properties.
 enum OptionNames {
-    /// A configuration error begins with a property name. This table maps that name to the node's setting. The first matching prefix wins.
-    private static let subjects: [(prefix: String, setting: String)] = [
-        ("cluster", "cluster"),
-        ("bind.host", "bind"),
-        ("bind", "bind"),
-        ("advertise.host", "advertise"),
-        ("memory", "memory"),
-        ("limits.valueBytesMax", "valueMax"),
-        ("identity.name", "name"),
-        ("identity.zone", "zone"),
-        ("identity.region", "region"),
-        ("otherRegions", "otherRegion"),
-        ("tier", "tier"),
-        ("admin.token", "adminToken"),
-        ("admin.host", "admin"),
-        ("admin", "admin"),
-        ("RedisPort: password", "redisPassword"),
-        ("RedisPort: databases", "databases"),
-        ("RedisPort: host", "redis"),
-        ("RedisPort", "redis"),
+    /// The node's setting for each property that a `SettingProblem` can name.
+    private static let settingsByProperty = [
+        "cluster": "cluster",
+        "bind.host": "bind",
+        "bind": "bind",
+        "advertise.host": "advertise",
+        "memory": "memory",
+        "limits.valueBytesMax": "valueMax",
+        "identity.name": "name",
+        "identity.zone": "zone",
+        "identity.region": "region",
+        "otherRegions": "otherRegion",
+        "tier": "tier",
+        "admin.token": "adminToken",
+        "admin.host": "admin",
+        "admin": "admin",
+        "RedisPort: password": "redisPassword",
+        "RedisPort: databases": "databases",
+        "RedisPort: host": "redis",
+        "RedisPort": "redis",
+        "security": "tlsNames",
     ]
 
-    /// Swift names and snippets inside messages, in the order in which they are replaced.
+    private static let tlsFileSettings = ["tlsCertificate", "tlsKey", "tlsRoots"]
+
+    /// The options that replace the property names which log messages and advice quote in backticks.
     private static let properties: [(swift: String, node: String)] = [
-        (", for example .megabytes(2)", ", for example 64MB"),
-        (", or leave `advertise` nil", ", or leave the option out"),
-        (".package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS", "build with --traits Node,TLS"),
-        (".mutualTLS needs", "TLS needs"),
-        (".mutualTLS has", "the list has"),
-        ("(identity.region)", "(--region)"),
         ("`discovery`", "--peers or --dns"),
         ("`security`", "--secret-file or --tls-*"),
         ("`cluster`", "--cluster"),
@@ -57,14 +55,25 @@ enum OptionNames {
             return "\(error)"
         }
         var message = replacingProperties(in: error.message)
+        if let problem = error.settingProblem {
+            let subject = subject(of: problem, in: settings)
+            message = subject + replacingProperties(in: problem.commandLineText)
+        }
         if let underlying = error.underlying, !message.contains("\(underlying)") {
             message += " (\(underlying))"
         }
+        return message
+    }
 
-        let candidates = subjects + [(prefix: "security", setting: tlsSetting(in: message, settings))]
-        let subject = candidates.first { message.hasPrefix($0.prefix + " ") || message.hasPrefix($0.prefix + ":") }
-        guard let subject else { return message }
-        return source(of: subject.setting, in: settings) + message.dropFirst(subject.prefix.count)
+    /// Returns the name with which the message about a problem begins.
+    private static func subject(of problem: SettingProblem, in settings: Settings) -> String {
+        if let path = problem.path, let setting = tlsFileSettings.first(where: { settings.text($0) == path }) {
+            return source(of: setting, in: settings)
+        }
+        guard let setting = settingsByProperty[problem.property] else {
+            return problem.property
+        }
+        return source(of: setting, in: settings)
     }
 
     /// Names the option, variable or file from which a setting's value came.
@@ -78,20 +87,6 @@ enum OptionNames {
             return "The content of \(settings.displayName(fileSetting))"
         }
         return Settings.variable(setting)
-    }
-
-    /// Returns the TLS setting that a `security` error is about. If the message quotes several paths, the first one identifies the setting.
-    private static func tlsSetting(in message: String, _ settings: Settings) -> String {
-        var mentions: [(setting: String, position: String.Index)] = []
-        for setting in ["tlsCertificate", "tlsKey", "tlsRoots"] {
-            guard let path = settings.text(setting), let range = message.firstRange(of: "\"\(path)\"") else { continue }
-            mentions.append((setting, range.lowerBound))
-        }
-        if let first = mentions.min(by: { $0.position < $1.position }) {
-            return first.setting
-        }
-        // Without a path, the error is about the missing TLS trait or about the allowed names.
-        return message.contains("trait") ? "tlsCertificate" : "tlsNames"
     }
 }
 #endif

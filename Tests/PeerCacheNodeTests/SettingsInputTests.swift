@@ -99,6 +99,15 @@ import PeerCacheTestTraits
         #expect(Set(options).isSubset(of: Settings.names))
     }
 
+    @Test func libraryErrorNamesTheOptionAndAvoidsSwiftCode() throws {
+        let memory = try refusal([:], ["--memory", "1MB"])
+        #expect(memory == "--memory (PEERCACHE_MEMORY) is 1 MiB; use at least 2 MiB, for example 64MB")
+
+        let advertise = try refusal([:], ["--advertise", "0.0.0.0:7600"])
+        #expect(advertise.hasPrefix("--advertise (PEERCACHE_ADVERTISE) is \"0.0.0.0\""), "\(advertise)")
+        #expect(advertise.hasSuffix(", or leave the option out"), "\(advertise)")
+    }
+
     @Test func repeatedPeersAccumulateAndOtherRepeatsAreLogged() throws {
         let found = try settings([:], ["--peers", "a:1", "--peers", "b:2", "--memory", "8MB", "--memory", "9MB"]).peerConfiguration
         #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#))

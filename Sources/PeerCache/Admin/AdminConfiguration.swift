@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheCore
 
 extension CachePeerConfiguration {
     /// The settings of the HTTP admin port. It serves a page about the whole cluster at `/`, Prometheus metrics at `/metrics`, and probes
@@ -26,7 +27,7 @@ extension CachePeerConfiguration.Admin {
     func validate() throws(PeerCacheError) {
         func check(_ isValid: Bool, _ property: String, _ value: String, _ allowed: String) throws(PeerCacheError) {
             if !isValid {
-                throw PeerCacheError(.invalidConfiguration, "admin.\(property) is \(value); \(allowed)")
+                throw PeerCacheError(.invalidConfiguration, SettingProblem(property: "admin.\(property)", value: value, advice: allowed))
             }
         }
         try check(0...65_535 ~= port, "port", "\(port)", "use 0 (the system chooses) or 1...65535")

@@ -19,11 +19,8 @@ extension CachePeer {
         do {
             try await server.start(host: settings.host, port: settings.port, group: configuration.eventLoopGroup)
         } catch {
-            throw PeerCacheError(
-                .addressUnavailable,
-                "admin: cannot listen on \(settings.host), port \(settings.port). Use a free port and an address of this machine.",
-                underlying: error
-            )
+            let text = ": cannot listen on \(settings.host), port \(settings.port). Use a free port and an address of this machine."
+            throw PeerCacheError(.addressUnavailable, SettingProblem(property: "admin", text: text), underlying: error)
         }
         metrics.adminServer.withLock { $0 = server }
         let result: Result<Void, any Error>

@@ -13,27 +13,29 @@ extension CachePeerConfiguration {
         if otherRegions.isEmpty {
             return
         }
-        func check(_ isValid: Bool, _ message: String) throws(PeerCacheError) {
-            if !isValid {
-                throw PeerCacheError(.invalidConfiguration, message)
-            }
+        guard !identity.region.isEmpty else {
+            let text = " is empty, but otherRegions is set; use the name that the other regions use for this one"
+            throw PeerCacheError(.invalidConfiguration, SettingProblem(property: "identity.region", text: text))
         }
-        try check(
-            !identity.region.isEmpty,
-            "identity.region is empty, but otherRegions is set; use the name that the other regions use for this one"
-        )
-        try check(
-            otherRegions.count <= Self.otherRegionsMax,
-            "otherRegions has \(otherRegions.count) regions; use at most \(Self.otherRegionsMax)"
-        )
+
+        func invalidRegions(_ text: String, onCommandLine commandLineText: String? = nil) -> PeerCacheError {
+            PeerCacheError(.invalidConfiguration, SettingProblem(property: "otherRegions", text: text, commandLineText: commandLineText))
+        }
+        guard otherRegions.count <= Self.otherRegionsMax else {
+            throw invalidRegions(" has \(otherRegions.count) regions; use at most \(Self.otherRegionsMax)")
+        }
         for (name, discovery) in otherRegions.sorted(by: { $0.key < $1.key }) {
-            try check(1...64 ~= name.utf8.count, "otherRegions has the name \"\(name)\"; use 1...64 bytes of UTF-8")
-            try check(name != identity.region, "otherRegions has \"\(name)\", which is this region itself (identity.region); leave it out")
-            if case .none = discovery.kind {
-                throw PeerCacheError(
-                    .invalidConfiguration,
-                    "otherRegions has .none for \"\(name)\"; specify how to discover that region's peers"
+            guard 1...64 ~= name.utf8.count else {
+                throw invalidRegions(" has the name \"\(name)\"; use 1...64 bytes of UTF-8")
+            }
+            guard name != identity.region else {
+                throw invalidRegions(
+                    " has \"\(name)\", which is this region itself (identity.region); leave it out",
+                    onCommandLine: " has \"\(name)\", which is this region itself (--region); leave it out"
                 )
+            }
+            if case .none = discovery.kind {
+                throw invalidRegions(" has .none for \"\(name)\"; specify how to discover that region's peers")
             }
             _ = try observer(of: name, discovery).validated(me: .random())
         }

@@ -44,6 +44,9 @@ extension CachePeerConfiguration {
         do throws(SecurityConfigurationError) {
             return try deriveSettings(me: me, security: security, source: source)
         } catch {
+            if let problem = error.settingProblem {
+                throw PeerCacheError(.invalidConfiguration, problem)
+            }
             throw PeerCacheError(.invalidConfiguration, error.message)
         }
     }
@@ -58,7 +61,13 @@ extension CachePeerConfiguration {
         try check(PeerAddress.isHost(bind.host), "bind.host", "\"\(bind.host)\"", "use a name or an IP address, without brackets or a port")
         try check(0...65_535 ~= bind.port, "bind.port", bind.port, "use 0 (the system chooses) or 1...65535")
         if let advertise {
-            try check(!advertise.host.isEmpty, "advertise.host", "empty", "use the address that other peers dial, or leave `advertise` nil")
+            try check(
+                !advertise.host.isEmpty,
+                "advertise.host",
+                "empty",
+                "use the address that other peers dial, or leave `advertise` nil",
+                onCommandLine: "use the address that other peers dial, or leave the option out"
+            )
             try check(
                 PeerAddress.isHost(advertise.host),
                 "advertise.host",
@@ -71,7 +80,8 @@ extension CachePeerConfiguration {
                 ip != "0.0.0.0" && ip != "::",
                 "advertise.host",
                 "\"\(advertise.host)\", which peers cannot connect to",
-                "use the address at which other peers reach this one, or leave `advertise` nil"
+                "use the address at which other peers reach this one, or leave `advertise` nil",
+                onCommandLine: "use the address at which other peers reach this one, or leave the option out"
             )
             try check(0...65_535 ~= advertise.port, "advertise.port", advertise.port, "use 0 (the bound port) or 1...65535")
         }
@@ -82,7 +92,8 @@ extension CachePeerConfiguration {
             memory.bytes >= Self.memoryBytesMin,
             "memory",
             describeSize(memory.bytes),
-            "use at least \(describeSize(Self.memoryBytesMin)), for example .megabytes(2)"
+            "use at least \(describeSize(Self.memoryBytesMin)), for example .megabytes(2)",
+            onCommandLine: "use at least \(describeSize(Self.memoryBytesMin)), for example 64MB"
         )
         try check(
             memory.bytes <= ceiling.bytes,
@@ -298,9 +309,16 @@ extension CachePeerConfiguration {
         return count > 16 * Self.mebibyte ? "about \(count / Self.mebibyte) MiB" : "\(count) bytes"
     }
 
-    private func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {
+    private func check(
+        _ isValid: Bool,
+        _ property: String,
+        _ value: Any,
+        _ allowed: String,
+        onCommandLine commandLineAdvice: String? = nil
+    ) throws(PeerCacheError) {
         if !isValid {
-            throw PeerCacheError(.invalidConfiguration, "\(property) is \(value); \(allowed)")
+            let problem = SettingProblem(property: property, value: value, advice: allowed, commandLineAdvice: commandLineAdvice)
+            throw PeerCacheError(.invalidConfiguration, problem)
         }
     }
 }

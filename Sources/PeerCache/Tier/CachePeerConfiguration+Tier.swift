@@ -39,7 +39,8 @@ extension CachePeerConfiguration {
         func makeStore(_ peer: CachePeerConfiguration) throws(PeerCacheError) -> any TierBackend {
             func check(_ isValid: Bool, _ property: String, _ value: Duration, _ allowed: String) throws(PeerCacheError) {
                 if !isValid {
-                    throw PeerCacheError(.invalidConfiguration, "tier: \(property) is \(value); \(allowed)")
+                    let problem = SettingProblem(property: "tier", text: ": \(property) is \(value); \(allowed)")
+                    throw PeerCacheError(.invalidConfiguration, problem)
                 }
             }
             try check(.seconds(60)...(.seconds(365 * 86_400)) ~= keepFor, "keepFor", keepFor, "use 1 min...365 days")
@@ -52,7 +53,7 @@ extension CachePeerConfiguration {
                 do {
                     address = try RedisAddress(url)
                 } catch {
-                    throw PeerCacheError(.invalidConfiguration, "tier: \(error)")
+                    throw PeerCacheError(.invalidConfiguration, SettingProblem(property: "tier", text: ": \(error)"))
                 }
                 return RedisTierStore(
                     address,

@@ -12,16 +12,17 @@ package struct CertificateNames: Sendable {
     /// - Throws: ``SecurityConfigurationError`` if the number of names or one of the names is invalid.
     package init(_ texts: [String]) throws(SecurityConfigurationError) {
         guard (1...Self.countMax).contains(texts.count) else {
+            let advice = "list 1...\(Self.countMax) names to accept in peer certificates"
             throw SecurityConfigurationError(
-                message: "security: .mutualTLS has \(texts.count) names; list 1...\(Self.countMax) names to accept in peer certificates"
+                tlsProblem: ".mutualTLS has \(texts.count) names; \(advice)",
+                commandLineText: "the list has \(texts.count) names; \(advice)"
             )
         }
         var names: Set<String> = []
         for text in texts {
             guard let name = Self.normalized(text.utf8), Self.isPattern(name) else {
                 throw SecurityConfigurationError(
-                    message:
-                        "security: \"\(text)\" is not a certificate name; use a DNS name such as \"cache.internal\" or \"*.cache.internal\""
+                    tlsProblem: "\"\(text)\" is not a certificate name; use a DNS name such as \"cache.internal\" or \"*.cache.internal\""
                 )
             }
             names.insert(name)

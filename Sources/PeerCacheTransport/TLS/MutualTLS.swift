@@ -116,8 +116,9 @@ package final class MutualTLS: Sendable {
         pollingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
         throw SecurityConfigurationError(
-            message:
-                "security: .mutualTLS needs the package's TLS trait: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS"
+            tlsProblem: ".mutualTLS needs the package's TLS trait: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS",
+            commandLineText: "TLS needs the package's TLS trait: build with --traits Node,TLS",
+            path: files.certificate
         )
     }
 

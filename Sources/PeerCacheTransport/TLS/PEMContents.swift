@@ -45,11 +45,12 @@ struct PEMContents: Equatable {
             bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: [])
         } catch {
             throw SecurityConfigurationError(
-                message: "security: \(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file"
+                tlsProblem: "\(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file",
+                path: path
             )
         }
         guard !bytes.isEmpty else {
-            throw SecurityConfigurationError(message: "security: \(subject) should be in \"\(path)\", which is empty")
+            throw SecurityConfigurationError(tlsProblem: "\(subject) should be in \"\(path)\", which is empty", path: path)
         }
         return bytes
     }
@@ -86,7 +87,7 @@ struct PEMContents: Equatable {
         do {
             return try parser()
         } catch {
-            throw SecurityConfigurationError(message: "security: \"\(path)\" has no \(subject) in PEM format (\(error))")
+            throw SecurityConfigurationError(tlsProblem: "\"\(path)\" has no \(subject) in PEM format (\(error))", path: path)
         }
     }
 
@@ -117,7 +118,8 @@ struct PEMContents: Equatable {
             context = try NIOSSLContext(configuration: configuration)
         } catch {
             throw SecurityConfigurationError(
-                message: "security: the key in \"\(files.key)\" does not match the certificate in \"\(files.certificate)\" (\(error))"
+                tlsProblem: "the key in \"\(files.key)\" does not match the certificate in \"\(files.certificate)\" (\(error))",
+                path: files.key
             )
         }
         if let leaf = chain.first, leaf.notValidAfter < Int(Date().timeIntervalSince1970) {
