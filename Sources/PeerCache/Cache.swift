@@ -100,7 +100,6 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         }
     }
 
-    @inline(__always)
     func write(_ bytes: [UInt8], _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
         let deadline = try await untyped.preconditions.prepare(bytes)
         let encoded = try encode(value)
@@ -203,7 +202,6 @@ extension Cache {
     /// Looks up a key in the near cache without allocating or locking. Inside a loader, it always returns nil. The method is inlinable so
     /// that the compiler can specialize it, which saves a few hundred nanoseconds per call.
     @inlinable
-    @inline(__always)
     func nearValue(_ key: Key) -> Value? {
         guard !NearReader.isBypassed else { return nil }
         // Copy `near` so that the closure does not capture `self`, which would cost three retains. The copy holds raw pointers, so
@@ -294,7 +292,6 @@ extension Cache {
     }
 
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
-    @inline(__always)
     func findWithoutMetrics(_ bytes: [UInt8]) async throws -> Value? {
         let callDeadline = try await untyped.preconditions.prepare(bytes)
         let key = untyped.descriptor.key(bytes)

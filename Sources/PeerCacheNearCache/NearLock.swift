@@ -34,12 +34,10 @@ struct NearLock {
         storage.deinitialize(count: 1)
     }
 
-    @inline(__always)
     func lock() {
         os_unfair_lock_lock(storage)
     }
 
-    @inline(__always)
     func unlock() {
         os_unfair_lock_unlock(storage)
     }
@@ -55,12 +53,10 @@ struct NearLock {
         pthread_mutex_destroy(storage)
     }
 
-    @inline(__always)
     func lock() {
         pthread_mutex_lock(storage)
     }
 
-    @inline(__always)
     func unlock() {
         pthread_mutex_unlock(storage)
     }

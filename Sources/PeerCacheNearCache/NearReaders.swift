@@ -28,18 +28,15 @@ package struct NearReaders {
         base.deallocate()
     }
 
-    @inline(__always)
     private func slot(_ number: Int) -> ReaderSlot {
         (base + number &* Self.slotBytes).assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    @inline(__always)
     private var epoch: ReaderSlot { slot(Self.slotCount) }
 
     /// Begins a read. Every entry that this thread can reach stays alive until the thread calls ``leave(_:)``. In between, the thread must
     /// not suspend or run user code, except to copy a value.
     /// - Returns: `nil` if another thread shares this thread's slot and is using it. The caller must then take a lock instead.
-    @inline(__always)
     package func enter() -> ReaderSlot? {
         let threadNumber = Int(truncatingIfNeeded: peercache_thread_number())
         let readerSlot = slot(threadNumber & (Self.slotCount &- 1))
@@ -56,7 +53,6 @@ package struct NearReaders {
 
     /// Ends a read. The caller retains the value during the read. Without the fence, the optimiser could move that retain past the end of
     /// the read, when a writer may already have freed the value. A releasing store alone does not prevent this reordering.
-    @inline(__always)
     package func leave(_ readerSlot: ReaderSlot) {
         atomicMemoryFence(ordering: .releasing)
         readerSlot.pointee.store(0, ordering: .relaxed)

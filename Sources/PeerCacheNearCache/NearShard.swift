@@ -40,7 +40,6 @@ struct NearShard {
 
     private let base: UnsafeMutableRawPointer
 
-    @inline(__always)
     init(at base: UnsafeMutableRawPointer) {
         self.base = base
     }
@@ -64,14 +63,12 @@ struct NearShard {
         lock.destroy()
     }
 
-    @inline(__always)
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { base.assumingMemoryBound(to: Atomic<UInt64>.self) }
 
     private var tableAddress: UnsafeMutablePointer<Atomic<UInt64>> {
         (base + Self.tableAddressOffset).assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    @inline(__always)
     private(set) var table: NearTable {
         get {
             let address = tableAddress.pointee.load(ordering: .acquiring)
@@ -89,7 +86,6 @@ struct NearShard {
     // MARK: Reading
 
     /// Looks up a key without the lock. Call it between `NearReaders.enter()` and `leave(_:)`.
-    @inline(__always)
     func lookUp(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> NearTable.LookupResult {
         let before = sequence.pointee.load(ordering: .acquiring)
         guard before.isMultiple(of: 2) else { return .interrupted }

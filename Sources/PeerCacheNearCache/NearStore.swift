@@ -130,7 +130,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     ///   - hash: The key's hash, computed with the cache's secret.
     ///   - cache: The cache index. Equal keys in different caches are separate entries.
     /// - Complexity: O(1), with at most 64 probes and no allocation. If writers interrupt the lookup three times, it takes the lock.
-    @inline(__always)
     package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Hit? {
         guard let readerSlot = readers.enter() else {
             return enterWithLock(hash: hash, cache: cache, key: key)
@@ -172,7 +171,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         return Hit(object: UnsafeRawPointer(object.toOpaque()), expires: record.expires, clock: record.clock, readerSlot: nil)
     }
 
-    @inline(__always)
     package func leave(_ object: UnsafeRawPointer, readerSlot: NearReaders.ReaderSlot?) {
         if let readerSlot {
             readers.leave(readerSlot)
@@ -230,13 +228,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     }
 
     /// Returns whether a record is worth keeping, which means that it has neither reached its deadline nor been invalidated.
-    @inline(__always)
     func isCurrent(_ record: NearRecord, now: MonotonicTime) -> Bool {
         record.deadline > now && !isInvalidated(record)
     }
 
     /// Returns whether a record has been cleared or marked as possibly stale.
-    @inline(__always)
     private func isInvalidated(_ record: NearRecord) -> Bool {
         record.clock <= clearWatermark(record.cache) || UInt64(record.epoch) != epoch(of: record.hash, in: record.cache)
     }
@@ -244,7 +240,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     // MARK: Missed invalidations
 
     /// Returns the sum of a key's slot epoch and cache epoch. A cache index of ``cachesMax`` or more has no epoch and stores no entries.
-    @inline(__always)
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
         let cacheEpoch = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
         let slotEpoch = epochs[Slot(hash: hash).index].load(ordering: .relaxed)
@@ -269,7 +264,6 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     // MARK: Cache watermarks
 
     /// Returns the clock reading of a cache's latest clear. A stamp with the same reading counts as cleared, which at worst causes a miss.
-    @inline(__always)
     func clearWatermark(_ cache: UInt16) -> ClockReading {
         guard Int(cache) < Self.cachesMax else { return .max }
         return clearWatermarks[Int(cache)].load(ordering: .relaxed)
@@ -290,13 +284,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     var shardCount: Int { 1 << shardBits }
 
-    @inline(__always)
     func shard(at index: Int) -> NearShard {
         NearShard(at: base + index &* NearShard.stride)
     }
 
     /// Returns a key's shard, which is selected by the top bits of the hash. The shard's table uses the lower half of the hash.
-    @inline(__always)
     func shard(of hash: UInt64) -> NearShard {
         // Shift in two steps, because a single shard would need a shift by 64 bits, which `&>>` treats as no shift.
         let upperHalf = hash &>> 32

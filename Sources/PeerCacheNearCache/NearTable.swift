@@ -42,7 +42,6 @@ struct NearTable {
 
     let base: UnsafeMutableRawPointer
 
-    @inline(__always)
     init(at base: UnsafeMutableRawPointer) {
         self.base = base
     }
@@ -62,17 +61,13 @@ struct NearTable {
         base.deallocate()
     }
 
-    @inline(__always)
     var slotCount: Int { base.load(as: Int.self) }
 
-    @inline(__always)
     var mask: Int { slotCount &- 1 }
 
-    @inline(__always)
     var recordsMax: Int { slotCount / 2 }
 
     /// Returns the words of a record. Records come first in the table, so that each is aligned to a cache line.
-    @inline(__always)
     func record(_ position: Int) -> Words {
         let offset = Self.headerBytes &+ position &* Self.recordBytes
         return (base + offset).assumingMemoryBound(to: Atomic<UInt64>.self)
@@ -83,7 +78,6 @@ struct NearTable {
     private var deadlinesOffset: Int { slotsOffset &+ slotCount &* Self.slotBytes }
     private var referenceBitsOffset: Int { deadlinesOffset &+ slotCount &* (Self.deadlineBytes / 2) }
 
-    @inline(__always)
     var slots: Words { (base + slotsOffset).assumingMemoryBound(to: Atomic<UInt64>.self) }
 
     /// The ``NearRecord/deadline`` of each record. Only the holder of the shard's lock accesses these.
@@ -91,7 +85,6 @@ struct NearTable {
 
     /// The reference bits for CLOCK eviction. A hit sets a bit, and the eviction scan clears it. Readers write these bits, so they are kept
     /// outside the records. If a reader sets a bit while a writer moves the record, the hit may be lost or credited to another record.
-    @inline(__always)
     var referenceBits: UnsafeMutablePointer<Atomic<UInt8>> {
         (base + referenceBitsOffset).assumingMemoryBound(to: Atomic<UInt8>.self)
     }
@@ -136,7 +129,6 @@ struct NearTable {
     }
 
     /// - Parameter isUnchanged: Returns whether the table is unchanged since the lookup began. Always `true` if the caller holds the lock.
-    @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
         typealias Word = NearRecord.Word
         let tag = UInt32(truncatingIfNeeded: hash)

@@ -31,7 +31,6 @@ struct PackedKey {
     private let key: UnsafeRawBufferPointer
 
     /// - Parameter key: Must outlive this value. If the key exceeds ``NearRecord/inlineKeyBytesMax``, only its length is packed.
-    @inline(__always)
     init(cache: UInt16, key: UnsafeRawBufferPointer) {
         self.key = key
         let count = key.count
@@ -54,7 +53,6 @@ struct PackedKey {
         }
     }
 
-    @inline(__always)
     private static func word(_ key: UnsafeRawBufferPointer, at offset: Int) -> UInt64 {
         UInt64(littleEndian: key.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
     }
@@ -68,7 +66,6 @@ struct PackedKey {
     }
 
     /// Returns whether a record's words have this cache index and key.
-    @inline(__always)
     func isEqual(to stored: Words) -> Bool {
         guard stored.header == words.header else { return false }
         if key.count <= NearRecord.inlineKeyBytesMax {

@@ -16,7 +16,7 @@ package struct Deadline: Sendable {
 
     /// Runs `body`, and makes all its operations share one deadline. Each operation gets at least one attempt, even after the deadline.
     /// - Parameter time: The deadline, or `.distantFuture` if each operation has its own deadline.
-    @inlinable @inline(__always)
+    @inlinable
     package static func limit<Result>(to time: MonotonicTime, _ body: () async throws -> Result) async rethrows -> Result {
         if time == .distantFuture {
             return try await body()

@@ -227,7 +227,6 @@ extension ByteStore {
     // MARK: Lock-free reads
 
     /// Tries to read an entry without the lock. After a hit, `buffer` holds a copy of the entry's chunk (see ``ChunkLayout``).
-    @inline(__always)
     private func readOptimistically(
         _ id: KeyID,
         _ key: UnsafeRawBufferPointer,

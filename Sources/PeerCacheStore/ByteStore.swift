@@ -150,13 +150,11 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
 
     // MARK: Shards
 
-    @inline(__always)
     func shard(ofSlot slot: Int) -> UnsafeMutablePointer<Lock<Shard>>? {
         guard slot >= 0, slot < Slot.count else { return nil }
         return lockedShards + (slot >> shardShift)
     }
 
-    @inline(__always)
     func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> {
         lockedShards + shardNumber(of: id)
     }
@@ -171,7 +169,6 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     /// Calls `body` with the key's shard, under its lock.
-    @inline(__always)
     func withShard<Result>(of id: KeyID, _ key: RawSpan, _ body: (inout Shard, UnsafeRawBufferPointer) -> Result) -> Result {
         key.withUnsafeBytes { key in
             shard(of: id).pointee.withLock { shard in body(&shard, key) }

@@ -25,7 +25,6 @@ struct CacheCounts: ~Copyable {
 
     var currentEvictions: Int { evictions.load(ordering: .relaxed) }
 
-    @inline(__always)
     func addEviction() {
         Self.add(1, to: evictions)
     }
@@ -34,7 +33,6 @@ struct CacheCounts: ~Copyable {
     var currentValueBytes: Int { valueBytes.load(ordering: .relaxed) }
 
     /// Adds an entry if `sign` is 1, or subtracts it if `sign` is -1. `difference` is the entry's charge multiplied by `sign`.
-    @inline(__always)
     func add(bytes difference: Int, isTombstone: Bool, sign: Int) {
         Self.add(difference, to: bytes)
         if isTombstone {

@@ -66,21 +66,18 @@ struct CacheTable: ~Copyable {
         return MallocSize.charge(name.utf8.count + stringHeaderBytes) + registryBytes
     }
 
-    @inline(__always)
     private func page(_ cache: UInt16) -> UnsafeMutableRawPointer? {
         guard Int(cache) < Self.cachesMax else { return nil }
         return pages[Int(cache) / Self.perPage].load(ordering: .acquiring)
     }
 
     /// Returns a cache's state, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
-    @inline(__always)
     func state(_ cache: UInt16) -> UnsafeMutablePointer<CacheState>? {
         guard let page = page(cache) else { return nil }
         let states = page.assumingMemoryBound(to: CacheState.self)
         return states + Int(cache) % Self.perPage
     }
 
-    @inline(__always)
     func counts(_ cache: UInt16, shard: Int) -> UnsafeMutablePointer<CacheCounts>? {
         guard let page = page(cache) else { return nil }
         let counts = (page + Self.statesBytes).assumingMemoryBound(to: CacheCounts.self)
@@ -159,7 +156,6 @@ struct CacheTable: ~Copyable {
         }
     }
 
-    @inline(__always)
     func isVersioned(_ cache: UInt16) -> Bool {
         state(cache)?.pointee.isVersioned.load(ordering: .relaxed) ?? false
     }
@@ -203,7 +199,6 @@ struct CacheTable: ~Copyable {
     }
 
     /// Returns whether a stamp is at or below its cache's watermark. This takes a single load unless the clocks are equal.
-    @inline(__always)
     func isCleared(_ cache: UInt16, clock: ClockReading, origin: UInt32) -> Bool {
         guard let cacheState = state(cache) else { return false }
         let limit = cacheState.pointee.watermarkClock.load(ordering: .acquiring)

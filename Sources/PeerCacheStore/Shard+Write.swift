@@ -30,7 +30,6 @@ extension Shard {
         return step
     }
 
-    @inline(__always)
     private mutating func attempt(
         _ request: WriteRequest,
         stamp: Stamp?,
@@ -116,7 +115,6 @@ extension Shard {
     // MARK: Stamp checks
 
     /// Returns the handle of the key's entry, or 0. A cleared entry is dropped and treated as missing.
-    @inline(__always)
     private mutating func findUncleared(_ request: WriteRequest) -> UInt32 {
         let handle = find(request.id, request.key)
         guard handle != 0, isCleared(entries[handle]) else { return handle }
@@ -180,7 +178,6 @@ extension Shard {
     }
 
     /// Writes the entry into the pending memory and publishes it. The index must have room for it.
-    @inline(__always)
     private mutating func store(_ request: WriteRequest, stamp: Stamp, expiry: Tick?, existing: UInt32, _ pending: inout PendingWrite) {
         fill(pending, request)
         let isNew = existing == 0

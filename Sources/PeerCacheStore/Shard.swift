@@ -36,7 +36,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     // MARK: Looking up
 
     /// Returns the handle of a key's entry, or 0. The entry may be a tombstone, expired or cleared. This compares at most 36 entries.
-    @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> UInt32 {
         let hash = id.storedHash
         return index.find(hash) { handle in
@@ -46,7 +45,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Returns whether an entry's cache was cleared, or one of its tags was removed, after the entry was written.
-    @inline(__always)
     func isCleared(_ entry: EntryRef) -> Bool {
         if shared.caches.pointee.isCleared(entry.cache, clock: entry.clock, origin: entry.origin) {
             return true
@@ -55,7 +53,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Returns whether an entry is a value that has neither expired nor been cleared.
-    @inline(__always)
     func isReadable(_ entry: EntryRef, now: Tick) -> Bool {
         if entry.state.isTombstone || entry.isAbsence {
             return false
@@ -64,7 +61,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Returns a key's entry and records a hit, if the entry is a readable value. Returns `nil` for any other entry, such as a tombstone.
-    @inline(__always)
     mutating func findAndRecordHit(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
         guard handle != 0 else { return nil }
@@ -171,7 +167,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Adds an entry to the usage counters if `sign` is 1, or subtracts it if `sign` is -1.
-    @inline(__always)
     mutating func account(_ entry: EntryRef, sign: Int) {
         let bytes = sign &* charge(entry)
         let isTombstone = entry.state.isTombstone
@@ -183,7 +178,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.add(bytes: bytes, isTombstone: isTombstone, sign: sign)
     }
 
-    @inline(__always)
     func charge(_ entry: EntryRef) -> Int {
         entry.charge(entries.base)
     }

@@ -30,7 +30,6 @@ struct WriteRequest {
         }
     }
 
-    @inline(__always)
     var contentBytes: Int { value.count &+ tags.count }
 
     /// The entry's length field. It holds the length of the content and a four-bit code for the number of tags.
@@ -57,10 +56,8 @@ struct WriteRequest {
     }
 
     /// The upper half of the key's hash, which is the only part that the store keeps.
-    @inline(__always)
     var hash: UInt32 { id.storedHash }
 
-    @inline(__always)
     var layout: ChunkLayout { ChunkLayout(keyBytes: key.count, contentBytes: contentBytes) }
 
     enum Expiry {

@@ -62,7 +62,6 @@ package struct ClusterTime: Sendable {
 
     // MARK: Readings
 
-    @inline(__always)
     private func time(at now: MonotonicTime) -> WallTime {
         offset.time(at: now)
     }

@@ -100,7 +100,6 @@ package final class CacheClient: KeyReader {
         return found
     }
 
-    @inline(__always)
     private func outcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         if let nested = nestedBatchRead() {
             return try await nested.read(key, intent: intent)

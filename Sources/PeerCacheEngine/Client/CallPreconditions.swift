@@ -14,7 +14,7 @@ package final class CallPreconditions: Sendable {
     /// Waits until the peer has started. The wait counts against the call's timeout.
     /// - Returns: The deadline for the rest of the call, to be passed to ``Deadline/limit(to:_:)``, or `.distantFuture` if there was no need to wait.
     ///   Callers that already have a deadline ignore the result.
-    @discardableResult @inline(__always)
+    @discardableResult
     package func prepare() async throws -> MonotonicTime {
         if let failure = cache.failure {
             throw failure

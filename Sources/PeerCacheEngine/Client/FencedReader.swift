@@ -48,7 +48,6 @@ package final class FencedReader: Sendable {
     }
 
     /// Reads a key. If the key has to be loaded, all of its readers share one load.
-    @inline(__always)
     func sharedOutcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: cache) {
             let fence = fences.invalidationFence(for: key)

@@ -5,7 +5,6 @@ extension PrimaryBackupCache {
     }
 
     /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.
-    @inline(__always)
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await router.run(.write, key.hash) { step, routing, deadline -> KeyRouter.Attempt<WriteReceipt> in
             guard case .send(let owner) = step else {

@@ -26,7 +26,6 @@ package final class DependencyGraph: Sendable {
 
         /// Records that this process has changed the cache, and returns whether the cache has dependents. Both flags are sequentially
         /// consistent, so either this call sees a new dependency, or ``DependencyGraph/add(_:dependsOn:isRelayed:)`` sees the change.
-        @inline(__always)
         package func noteChange() -> Bool {
             if !hasChanged.load(ordering: .sequentiallyConsistent) {
                 hasChanged.store(true, ordering: .sequentiallyConsistent)

@@ -17,7 +17,6 @@ package final class DerivedValueRemover: Sendable {
     /// - Parameters:
     ///   - change: Evaluated after the write. Returns `nil` if nothing was written.
     ///   - deadline: The deadline of the whole call. The default is that of a single-key call.
-    @inline(__always)
     package func changing<Result>(
         _ change: @autoclosure () -> InputChange?,
         until deadline: MonotonicTime? = nil,

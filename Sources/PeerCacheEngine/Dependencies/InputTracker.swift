@@ -57,14 +57,12 @@ package final class InputTracker: Sendable {
     }
 
     /// The recorder of the current task's load, if this cache is one of that load's inputs.
-    @inline(__always)
     package var activeRecorder: InputRecorder? {
         guard dependencyNode.hasDependents, let recorder = LoadContext.current?.inputs else { return nil }
         return recorder.inputNames.contains(cache.name) ? recorder : nil
     }
 
     /// Tells the active recorder that a read of this cache begins. If the read succeeds, the caller must end it on the returned recorder.
-    @inline(__always)
     package func beginRecordedRead() -> InputRecorder? {
         guard let recorder = activeRecorder else {
             warnIfUnlistedInput()

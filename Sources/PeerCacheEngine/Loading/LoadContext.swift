@@ -34,7 +34,6 @@ package final class LoadContext: Sendable {
     }
 
     /// The context of the loader that started the current task or runs in it. It is `nil` after that loader has returned.
-    @inline(__always)
     package static var current: LoadContext? {
         guard runningCount.load(ordering: .relaxed) > 0, let context = inherited else { return nil }
         return context.hasEnded.load(ordering: .relaxed) ? nil : context

@@ -47,7 +47,6 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         enter(key, mayExtend: true)
     }
 
-    @inline(__always)
     private func enter(_ key: UnsafeRawBufferPointer, mayExtend: Bool) -> Hit? {
         let now = ClusterClock.coarseNow
         let hash = HashSecret.hash(key, secretAt: secret)

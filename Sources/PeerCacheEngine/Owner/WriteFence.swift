@@ -19,7 +19,6 @@ final class WriteFence: Sendable {
 
     /// Sends one attempt of a write. If there is no response, later attempts carry this attempt's start time as their fence.
     /// - Parameter send: Sends the request, which must carry the given start time and fence.
-    @inline(__always)
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let start = clock.nextReading(above: .zero)
         let fenceStamp = Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0)

@@ -6,7 +6,6 @@ internal import CPeerCacheProtobuf
 typealias RepeatedMessages<Message> = UnsafeMutablePointer<UnsafeMutablePointer<Message>?>?
 
 /// Returns an empty message, created with its type's protobuf-c `init` function.
-@inline(__always)
 func empty<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> Message {
     withUnsafeTemporaryAllocation(of: Message.self, capacity: 1) { message in
         initialize(message.baseAddress)

@@ -30,7 +30,6 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
 
         /// Adds to a counter, and returns the new value of the current thread's stripe.
         @discardableResult
-        @inline(__always)
         @inlinable
         package func add(_ name: Name, _ count: UInt64) -> UInt64 {
             add(at: name.rawValue, count)
@@ -38,7 +37,6 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
 
         /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the `counterCount` passed to the initializer.
         @discardableResult
-        @inline(__always)
         @inlinable
         package func add(at index: Int, _ count: UInt64) -> UInt64 {
             let stripe = Int(truncatingIfNeeded: peercache_thread_number()) & (Self.stripes &- 1)

@@ -76,7 +76,6 @@ struct EvictionOrder: ~Copyable {
     // MARK: Events
 
     /// Adds a value that is not in any list. `count` is the number of values and tombstones in the shard.
-    @inline(__always)
     mutating func inserted(_ handle: UInt32, explicit: Bool, count: Int, now: Tick, _ entries: EntryMemory) {
         removalCauses.reserveCapacity(entries: count)
         let isNewEra = clock.inserted(entries: count)
@@ -89,7 +88,6 @@ struct EvictionOrder: ~Copyable {
         sets[position(handle, entries)].inserted(handle, explicit: explicit, era: clock.era, entries)
     }
 
-    @inline(__always)
     mutating func hit(_ handle: UInt32, _ entries: EntryMemory) {
         sets[position(handle, entries)].hit(handle, era: clock.era, entries)
     }
@@ -98,7 +96,6 @@ struct EvictionOrder: ~Copyable {
         sets[position(handle, entries)].replaced(handle, costBefore: costBefore, explicit: explicit, era: clock.era, entries)
     }
 
-    @inline(__always)
     mutating func removed(_ handle: UInt32, _ entries: EntryMemory) {
         sets[position(handle, entries)].removed(handle, entries)
     }
@@ -111,7 +108,6 @@ struct EvictionOrder: ~Copyable {
 
     /// Returns the next value to evict other than `spared`, or 0 if there is none. The caller must evict the returned value.
     /// - Parameter incoming: The cost of the value that needs the room, or 0 if the memory is needed elsewhere.
-    @inline(__always)
     mutating func victim(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         if setCaches.isEmpty {
             return sets.pointee.victim(incoming: incoming, sparing: spared, era: clock.era, entries)
@@ -190,14 +186,12 @@ struct EvictionOrder: ~Copyable {
     /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
     /// this time. The time is wrong after the ``EraClock`` wraps around: a value that was last used more than `16 * n` inserts ago appears
     /// too young, where `n` is the shard's entry count.
-    @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> Tick? {
         let oldest = oldest(entries)
         return oldest == 0 ? nil : eraStartTimes[Int(entries.era(oldest))]
     }
 
     /// Returns the value that is likely to be evicted next, or 0 if there is none.
-    @inline(__always)
     mutating func oldest(_ entries: EntryMemory) -> UInt32 {
         guard !setCaches.isEmpty else { return sets.pointee.oldest }
         guard let position = oldestSet(entries) else { return 0 }
@@ -245,7 +239,6 @@ struct EvictionOrder: ~Copyable {
 
     var setCount: Int { setCaches.count + 1 }
 
-    @inline(__always)
     private func position(_ handle: UInt32, _ entries: EntryMemory) -> Int {
         if setCaches.isEmpty {
             return 0
@@ -351,7 +344,6 @@ struct EvictionOrder: ~Copyable {
     // MARK: Memory
 
     /// Whether a sketch or the table of removal causes needs resizing.
-    @inline(__always)
     var isResizeDue: Bool { removalCauses.isResizeDue || (kind != .lru && isSketchResizeDue) }
 
     private var isSketchResizeDue: Bool {

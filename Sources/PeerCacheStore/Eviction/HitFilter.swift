@@ -23,7 +23,6 @@ struct HitFilter: @unchecked Sendable {  // This is only an address, and the mem
     }
 
     /// Returns whether a hit on an entry with this status must be reported.
-    @inline(__always)
     func shouldRecordHit(_ status: EntryRef.Status) -> Bool {
         let filter = word.pointee.load(ordering: .relaxed)
         if filter < Self.eachHit {

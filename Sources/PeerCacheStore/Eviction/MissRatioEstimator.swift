@@ -51,7 +51,6 @@ struct MissRatioEstimator: ~Copyable {
     }
 
     /// Returns whether a key is sampled. This uses the lower half of the hash, because the index and the shards use the upper half.
-    @inline(__always)
     func isSampled(_ hash: UInt64) -> Bool {
         UInt32(truncatingIfNeeded: hash) < threshold.load(ordering: .relaxed)
     }

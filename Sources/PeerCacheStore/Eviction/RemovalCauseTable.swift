@@ -49,7 +49,6 @@ struct RemovalCauseTable: ~Copyable {
         RelaxedAtomics.store32(line + Self.newestOffset, now.value)
     }
 
-    @inline(__always)
     func prefetch(_ hash: UInt32) {
         if table.lines > 0 {
             peercache_prefetch(table.line(hash))
@@ -87,7 +86,6 @@ struct RemovalCauseTable: ~Copyable {
 
     // MARK: Size
 
-    @inline(__always)
     mutating func reserveCapacity(entries: Int) {
         if entries > entriesMax {
             entriesMax = entries
@@ -110,7 +108,6 @@ struct RemovalCauseTable: ~Copyable {
         return max(LineTable.pieceLines, lines - LineTable.pieceLines / 4)
     }
 
-    @inline(__always)
     var isResizeDue: Bool { table.isResizeDue(to: lines) }
 
     /// Takes one step towards the target size. Returns `false` if memory was refused.
@@ -132,24 +129,20 @@ struct RemovalCauseTable: ~Copyable {
     // MARK: Cells
 
     /// Returns the 13 hash bits that a record stores. The hash is mixed first, because its lowest bits already select the line.
-    @inline(__always)
     private static func tag(_ hash: UInt32) -> UInt32 {
         let mixed = (hash ^ (hash >> 15)) &* 0x9E37_79B1
         return mixed >> (32 - tagBits)
     }
 
-    @inline(__always)
     private static func cursor(_ line: UnsafeMutableRawPointer) -> Int {
         Int(cell(line, at: cursorPosition)) % cellsPerLine
     }
 
-    @inline(__always)
     private static func cell(_ line: UnsafeMutableRawPointer, at position: Int) -> UInt32 {
         let pair = RelaxedAtomics.load32(line + pairOffset(position))
         return (pair >> shiftInPair(position)) & cellMask
     }
 
-    @inline(__always)
     private static func setCell(_ line: UnsafeMutableRawPointer, at position: Int, to cell: UInt32) {
         let address = line + pairOffset(position)
         let shift = shiftInPair(position)

@@ -63,12 +63,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     /// Whether less than an eighth of the sample's capacity is used.
     var isSparse: Bool { 8 * count < countMax }
 
-    @inline(__always)
     private func entries(_ model: Int) -> SampledEntries {
         SampledEntries(keys: keys, links: links + model * (countMax + 1))
     }
 
-    @inline(__always)
     private func isResident(_ handle: UInt32, in model: Int) -> Bool {
         entries(model).queue(handle) != 0
     }

@@ -15,7 +15,6 @@ extension Shard {
 
     /// Allocates the memory and index position for a write, evicting as needed. `existing` is the handle of the key's existing entry, or 0.
     /// That entry is never evicted, but compaction may change its handle.
-    @inline(__always)
     mutating func makeRoom(
         _ request: WriteRequest,
         _ existing: inout UInt32,
@@ -154,12 +153,10 @@ extension Shard {
     }
 
     /// Publishes the age of the oldest value to the other shards. A hit does not call this method, so the published age may be too high.
-    @inline(__always)
     mutating func publishAge() {
         shared.ages.pointee.publish(number, nextVictim())
     }
 
-    @inline(__always)
     private mutating func nextVictim() -> ShardAges.Victim? {
         guard let lastUse = order.oldestUse(entries) else { return nil }
         return ShardAges.Victim(lastUse: lastUse, isReloadable: order.evictsReloadableFirst)

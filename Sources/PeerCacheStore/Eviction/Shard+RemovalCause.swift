@@ -98,7 +98,6 @@ extension Shard {
     }
 
     /// Reports a write to the miss ratio estimator if the key is sampled. Caches with a quota are skipped, because their size is fixed.
-    @inline(__always)
     func recordSample(of request: WriteRequest, _ entry: EntryRef, expiry: Tick?) {
         let hash = request.id.hash
         let estimator = shared.estimator

@@ -146,7 +146,6 @@ package struct TimerWheel {
 
     /// Returns whether the wheel needs to advance to `now`. The time of an empty wheel is arbitrary, and may even be in the future. So call
     /// this before inserting the first entry, and advance the wheel if necessary.
-    @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
         if count == 0 {
             return now != current

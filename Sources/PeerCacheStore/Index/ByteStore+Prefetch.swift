@@ -28,7 +28,6 @@ extension StoreReader {
     private static let cacheLineBytes = 64
 
     /// Prefetches the key's index line and returns its offset, or 0 if there is none.
-    @inline(__always)
     func prefetchLine(_ hash: UInt64) -> Int {
         let hash = StoredHash.of(hash)
         guard let block = block(hash, end: arena.pointee.readableEnd) else { return 0 }
@@ -38,7 +37,6 @@ extension StoreReader {
     }
 
     /// Prefetches the entry that most likely belongs to the key and returns its offset, or 0 if there is none.
-    @inline(__always)
     fileprivate func prefetchEntry(_ hash: UInt64, line: Int) -> Int {
         guard line != 0 else { return 0 }
         let line = IndexLine(address: base + line)
@@ -51,7 +49,6 @@ extension StoreReader {
         return offset
     }
 
-    @inline(__always)
     fileprivate func prefetchBytes(entry offset: Int) {
         guard offset != 0 else { return }
         // The entry may be half written, but prefetching an invalid address is harmless.

@@ -21,25 +21,24 @@ struct IndexLine {
     }
 
     private var control: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Self.controlOffset) }
+        get { RelaxedAtomics.load32(address + Self.controlOffset) }
         nonmutating set { RelaxedAtomics.store32(address + Self.controlOffset, newValue) }
     }
 
     /// A bit mask of the positions that hold an entry.
     var occupied: UInt32 {
-        @inline(__always) get { control & Self.occupiedMask }
+        get { control & Self.occupiedMask }
         nonmutating set { control = (control & ~Self.occupiedMask) | newValue }
     }
 
     /// The number of entries that spilled from this line into a later one.
     var overflow: UInt32 {
-        @inline(__always) get { control &>> Self.overflowShift }
+        get { control &>> Self.overflowShift }
         nonmutating set { control = (control & Self.occupiedMask) | (newValue &<< Self.overflowShift) }
     }
 
     var count: Int { occupied.nonzeroBitCount }
 
-    @inline(__always)
     func handle(_ position: Int) -> UInt32 {
         RelaxedAtomics.load32(address + Self.handlesOffset + position &* Self.handleBytes)
     }
@@ -55,7 +54,6 @@ struct IndexLine {
     }
 
     /// Stores a handle in a free position. Returns `false` if the line is full.
-    @inline(__always)
     func insert(_ tag: UInt8, _ handle: UInt32) -> Bool {
         let free = ~occupied & Self.allPositions
         guard free != 0 else { return false }
@@ -78,7 +76,6 @@ struct IndexLine {
     // MARK: Comparing all tags at once
 
     /// Returns a bit mask of the positions whose entries have this tag. Also returns the line's overflow count.
-    @inline(__always)
     func matches(_ tag: UInt8) -> (positions: UInt32, overflow: UInt32) {
         let tagInEveryByte = UInt64(tag) &* 0x0101_0101_0101_0101
         let firstWord = RelaxedAtomics.load(address)
@@ -93,7 +90,6 @@ struct IndexLine {
     }
 
     /// Finds the zero bytes of `word`. In the result, the top bit of a byte is set if, and only if, that byte is zero in `word`.
-    @inline(__always)
     private static func zeros(_ word: UInt64) -> UInt64 {
         let lowBits: UInt64 = 0x7F7F_7F7F_7F7F_7F7F
         // The addition carries into a byte's top bit unless the byte's seven low bits are all zero.
@@ -102,7 +98,6 @@ struct IndexLine {
     }
 
     /// Packs the top bits of the eight bytes into one byte.
-    @inline(__always)
     private static func packTopBits(_ topBits: UInt64) -> UInt32 {
         // The multiplication moves the lowest bit of byte n to bit 56 + n.
         let gathered = (topBits &>> 7) &* 0x0102_0408_1020_4080

@@ -18,7 +18,6 @@ struct IndexWord: Equatable {
     private static let addressMask: UInt32 = 0x7FFF_FFF8
     private static let sizeMask: UInt32 = 0b111
 
-    @inline(__always)
     init(bits: UInt32) {
         self.bits = bits
     }
@@ -44,22 +43,18 @@ struct IndexWord: Equatable {
 
     private var sizeCode: Int { Int(bits & Self.sizeMask) }
 
-    @inline(__always)
     var isEmpty: Bool { bits == 0 }
 
-    @inline(__always)
     var isDirectory: Bool { (bits & Self.directoryFlag) != 0 }
 
     /// The slab item of the block or directory.
     var item: UInt32 { (bits & Self.addressMask) &<< 1 }
 
     /// The position of the block or directory in the arena.
-    @inline(__always)
     var offset: Int { Slab.offset(of: item) }
 
     // MARK: Blocks
 
-    @inline(__always)
     var lines: Int { sizeCode &* Self.linesStep &+ Self.linesMin }
 
     /// Returns the number of the next line in a probe sequence, which wraps around at the end of the block.
@@ -75,7 +70,6 @@ struct IndexWord: Equatable {
     // MARK: Directories
 
     /// The number of hash bits that select a word of the directory.
-    @inline(__always)
     var depth: Int { sizeCode &+ Self.depthMin }
 
     var wordCount: Int { 1 &<< depth }

@@ -1,13 +1,11 @@
 /// Compares keys for equality, eight bytes at a time.
 enum KeyBytes {
-    @inline(__always)
     static func areEqual(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Bool {
         guard left.count == right.count else { return false }
         guard let leftStart = left.baseAddress, let rightStart = right.baseAddress else { return true }  // Both keys are empty.
         return areEqual(leftStart, rightStart, count: left.count)
     }
 
-    @inline(__always)
     static func areEqual(_ left: UnsafeRawPointer, _ right: UnsafeRawPointer, count: Int) -> Bool {
         let wordBytes = MemoryLayout<UInt64>.size
         var offset = 0

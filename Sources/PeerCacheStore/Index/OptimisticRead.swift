@@ -19,7 +19,6 @@ struct OptimisticRead {
 
     private var state: EntryRef.State { status.state }
 
-    @inline(__always)
     func isUnreadable(at now: Tick) -> Bool {
         state.isTombstone || (state.expires && now.isAtOrAfter(expiry))
     }

@@ -18,11 +18,9 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
 
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { address.assumingMemoryBound(to: Atomic<UInt64>.self) }
 
-    @inline(__always)
     var hitFilter: HitFilter { HitFilter(word: (address + Self.hitFilterOffset).assumingMemoryBound(to: Atomic<UInt32>.self)) }
 
     /// Calls `body`, which may change data that lock-free readers can see. The caller must hold the shard's lock. Keep `body` short.
-    @inline(__always)
     func write(_ body: () -> Void) {
         let number = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(number &+ 1, ordering: .relaxed)
@@ -33,7 +31,6 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     }
 
     /// Starts a read and returns the sequence number. An odd number means that a change is in progress.
-    @inline(__always)
     func beginRead() -> UInt64 {
         sequence.pointee.load(ordering: .acquiring)
     }
@@ -44,7 +41,6 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     }
 
     /// Returns whether everything read since ``beginRead()`` is consistent.
-    @inline(__always)
     func isUnchanged(since number: UInt64) -> Bool {
         atomicMemoryFence(ordering: .acquiring)
         return sequence.pointee.load(ordering: .relaxed) == number

@@ -21,19 +21,16 @@ struct ShardIndex {
     let rootShift: UInt32
 
     /// Returns the first line to probe in a block of `lines` lines. The keys of a block share their top bits, so the hash is mixed first.
-    @inline(__always)
     static func line(_ hash: UInt32, _ lines: Int) -> Int {
         let mixed = UInt64(hash &* 0x9E37_79B1)
         let scaled = mixed &* UInt64(truncatingIfNeeded: lines)
         return Int(truncatingIfNeeded: scaled &>> 32)
     }
 
-    @inline(__always)
     func address(_ offset: Int) -> UnsafeMutableRawPointer {
         entries.base + offset
     }
 
-    @inline(__always)
     func line(_ word: IndexWord, _ number: Int) -> IndexLine {
         IndexLine(address: address(word.offset) + number &* IndexLine.bytes)
     }
@@ -124,7 +121,6 @@ struct ShardIndex {
     }
 
     /// Returns the block for a hash, or ``IndexWord/empty`` if there is none.
-    @inline(__always)
     func block(_ hash: UInt32) -> IndexWord {
         var word = IndexWord.load(from: roots, at: rootPosition(hash))
         var shift = rootShift
@@ -138,7 +134,6 @@ struct ShardIndex {
     // MARK: Lookup, insertion and removal
 
     /// Returns the handle of the first entry that may have this hash and satisfies `matches`, or 0 if there is none.
-    @inline(__always)
     func find(_ hash: UInt32, _ matches: (UInt32) -> Bool) -> UInt32 {
         let block = block(hash)
         guard !block.isEmpty else { return 0 }
@@ -163,7 +158,6 @@ struct ShardIndex {
     }
 
     /// Prefetches the first line that a lookup of this hash examines.
-    @inline(__always)
     func prefetch(_ hash: UInt32) {
         let block = block(hash)
         if !block.isEmpty {
@@ -254,7 +248,6 @@ struct ShardIndex {
         return nil
     }
 
-    @inline(__always)
     func forEach(in block: IndexWord, _ body: (UInt32) -> Void) {
         guard !block.isEmpty else { return }
         for number in 0..<block.lines {
@@ -268,7 +261,6 @@ struct ShardIndex {
     }
 
     /// Calls `body` with a copy of the block's handles, so that `body` may change the index.
-    @inline(__always)
     func withHandles<Result>(
         in block: IndexWord,
         where isIncluded: (UInt32) -> Bool = { _ in true },

@@ -20,13 +20,11 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
         self.arena = arena
     }
 
-    @inline(__always)
     func seqLock(_ shard: Int) -> SeqLock {
         SeqLock(seqLocks + shard &* SeqLock.bytes)
     }
 
     /// Looks up a key. Each candidate entry's key and value are copied to `buffer`, and `key` is then compared with the copy.
-    @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawPointer) -> OptimisticRead {
         let hash = id.storedHash
         let end = arena.pointee.readableEnd
@@ -54,7 +52,6 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
     }
 
     /// Returns the index block for a stored hash, or `nil` if there is none. `end` is the arena's ``Arena/readableEnd``.
-    @inline(__always)
     func block(_ hash: UInt32, end: Int) -> IndexWord? {
         let root = roots + Int(hash &>> rootShift)
         var word = IndexWord.load(from: root)
@@ -72,7 +69,6 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
     }
 
     /// Copies an entry's header and chunk, and checks whether they belong to the key. The header is read in whole words.
-    @inline(__always)
     private func readEntry(
         _ handle: UInt32,
         id: KeyID,

@@ -78,11 +78,10 @@ struct Arena: ~Copyable {
 
     /// Any thread can read the arena up to this offset without crashing. The value never decreases.
     var readableEnd: Int {
-        @inline(__always) get { readable.load(ordering: .acquiring) }
+        get { readable.load(ordering: .acquiring) }
     }
 
     /// Returns whether it is safe to read `bytes` bytes at an offset that may be stale.
-    @inline(__always)
     static func contains(_ offset: Int, bytes: Int, end: Int) -> Bool {
         offset >= pageBytes && offset &+ bytes <= end
     }

@@ -27,10 +27,8 @@ struct ChunkLayout {
     /// The size that a single chunk would need.
     private var singleChunkBytes: Int { Self.header + keyBytes + contentBytes }
 
-    @inline(__always)
     var isChain: Bool { singleChunkBytes > SizeClass.chunkMax }
 
-    @inline(__always)
     var firstClass: UInt8 { SizeClass.chunk(min(singleChunkBytes, SizeClass.chunkMax)) }
 
     /// The number of content bytes in the first chunk.
@@ -44,7 +42,6 @@ struct ChunkLayout {
         return SizeClass.chunk(Self.pieceHeader + lastPart)
     }
 
-    @inline(__always)
     var charge: Int {
         guard isChain else {
             return SizeClass.bytes(firstClass)

@@ -7,7 +7,6 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
     private static let handleUnitBytes = 16
     private static let itemsPerHandle: UInt32 = 2
 
-    @inline(__always)
     subscript(handle: UInt32) -> EntryRef { EntryRef(address: base + Self.offset(of: handle)) }
 
     /// Returns the position of an entry's header in the arena.
@@ -25,45 +24,45 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
 }
 
 extension EntryMemory: PolicyEntries {
-    @inline(__always) package func hash(_ handle: UInt32) -> UInt32 {
+    package func hash(_ handle: UInt32) -> UInt32 {
         self[handle].hash
     }
 
-    @inline(__always) package func cost(_ handle: UInt32) -> Int {
+    package func cost(_ handle: UInt32) -> Int {
         self[handle].charge(base)
     }
 
-    @inline(__always) package func newer(_ handle: UInt32) -> UInt32 {
+    package func newer(_ handle: UInt32) -> UInt32 {
         self[handle].newer
     }
 
-    @inline(__always) package func older(_ handle: UInt32) -> UInt32 {
+    package func older(_ handle: UInt32) -> UInt32 {
         self[handle].older
     }
 
-    @inline(__always) package func setNewer(_ handle: UInt32, _ other: UInt32) {
+    package func setNewer(_ handle: UInt32, _ other: UInt32) {
         self[handle].newer = other
     }
 
-    @inline(__always) package func setOlder(_ handle: UInt32, _ other: UInt32) {
+    package func setOlder(_ handle: UInt32, _ other: UInt32) {
         self[handle].older = other
     }
 
-    @inline(__always) package func state(_ handle: UInt32) -> UInt8 {
+    package func state(_ handle: UInt32) -> UInt8 {
         self[handle].state.bits
     }
 
-    @inline(__always) package func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
+    package func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
         let entry = self[handle]
         let otherBits = entry.state.bits & ~mask
         entry.state = EntryRef.State(bits: otherBits | (bits & mask))
     }
 
-    @inline(__always) package func era(_ handle: UInt32) -> UInt8 {
+    package func era(_ handle: UInt32) -> UInt8 {
         self[handle].era
     }
 
-    @inline(__always) package func setEra(_ handle: UInt32, _ era: UInt8) {
+    package func setEra(_ handle: UInt32, _ era: UInt8) {
         self[handle].era = era
     }
 }

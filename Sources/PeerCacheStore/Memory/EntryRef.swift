@@ -99,12 +99,12 @@ struct EntryRef {
 
     /// The key's ``StoredHash``.
     var hash: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.hash) }
+        get { RelaxedAtomics.load32(address + Offset.hash) }
     }
 
     /// The slab item of the first chunk, or 0 if the entry is free.
     var chunk: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.chunk) }
+        get { RelaxedAtomics.load32(address + Offset.chunk) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.chunk, newValue) }
     }
 
@@ -112,12 +112,12 @@ struct EntryRef {
 
     /// The combined length of the tags and the value.
     var contentBytes: UInt32 {
-        @inline(__always) get { length & Self.contentBytesMax }
+        get { length & Self.contentBytesMax }
     }
 
     /// The number of tags, including padding.
     var tagCount: UInt8 {
-        @inline(__always) get {
+        get {
             let code = (length &>> Self.tagCodeShift) & ValueTags.codeMax
             return UInt8(truncatingIfNeeded: ValueTags.length(ofCode: code))
         }
@@ -125,60 +125,60 @@ struct EntryRef {
 
     /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value.
     var isAbsence: Bool {
-        @inline(__always) get { (length & Self.absence) != 0 }
+        get { (length & Self.absence) != 0 }
     }
 
     /// The tick at which the entry expires. It is only valid if ``State/expires`` is set.
     var expiry: Tick {
-        @inline(__always) get { Tick(RelaxedAtomics.load32(address + Offset.expiry)) }
+        get { Tick(RelaxedAtomics.load32(address + Offset.expiry)) }
     }
 
     var clock: ClockReading {
-        @inline(__always) get { ClockReading(rawValue: RelaxedAtomics.load(address + Offset.clock)) }
+        get { ClockReading(rawValue: RelaxedAtomics.load(address + Offset.clock)) }
     }
 
     var origin: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.origin) }
+        get { RelaxedAtomics.load32(address + Offset.origin) }
     }
 
     private var status: Status {
-        @inline(__always) get { Status(bits: RelaxedAtomics.load32(address + Offset.status)) }
+        get { Status(bits: RelaxedAtomics.load32(address + Offset.status)) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.status, newValue.bits) }
     }
 
     var cache: UInt16 {
-        @inline(__always) get { status.cache }
+        get { status.cache }
     }
 
     var state: State {
-        @inline(__always) get { status.state }
+        get { status.state }
         nonmutating set { status.state = newValue }
     }
 
     var era: UInt8 {
-        @inline(__always) get { status.era }
+        get { status.era }
         nonmutating set { status.era = newValue }
     }
 
     // MARK: Links of the eviction list and the timer wheel
 
     var newer: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.newer) }
+        get { RelaxedAtomics.load32(address + Offset.newer) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.newer, newValue) }
     }
 
     var older: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.older) }
+        get { RelaxedAtomics.load32(address + Offset.older) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.older, newValue) }
     }
 
     var timerNext: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.timerNext) }
+        get { RelaxedAtomics.load32(address + Offset.timerNext) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.timerNext, newValue) }
     }
 
     var timerPrevious: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + Offset.timerPrevious) }
+        get { RelaxedAtomics.load32(address + Offset.timerPrevious) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.timerPrevious, newValue) }
     }
 
@@ -204,7 +204,6 @@ struct EntryRef {
     }
 
     /// Writes all fields that lock-free readers read. `length` is encoded as in ``WriteRequest/length``.
-    @inline(__always)
     func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: Tick, stamp: Stamp, status: Status) {
         RelaxedAtomics.store32(address + Offset.hash, hash)
         RelaxedAtomics.store32(address + Offset.chunk, chunk)
@@ -236,14 +235,12 @@ struct EntryRef {
     }
 
     /// Returns the bytes charged for the entry, including its chunks. `base` is the base address of the arena.
-    @inline(__always)
     func charge(_ base: UnsafeMutableRawPointer) -> Int {
         let keyBytes = ChunkLayout.keyBytes(inChunkAt: base + Slab.offset(of: chunk))
         let layout = ChunkLayout(keyBytes: keyBytes, contentBytes: Int(contentBytes))
         return Self.headerCharge &+ layout.charge
     }
 
-    @inline(__always)
     func isExpired(at now: Tick) -> Bool {
         state.expires && now.isAtOrAfter(expiry)
     }

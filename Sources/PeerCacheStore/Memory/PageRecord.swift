@@ -19,7 +19,6 @@ struct PageRecord {
 
 extension UnsafeMutablePointer<PageRecord> {
     /// Inserts an unlinked page at the front of a list.
-    @inline(__always)
     func link(_ page: UInt32, to head: inout UInt32) {
         self[Int(page)].next = head
         self[Int(page)].previous = 0
@@ -29,7 +28,6 @@ extension UnsafeMutablePointer<PageRecord> {
         head = page
     }
 
-    @inline(__always)
     func unlink(_ page: UInt32, from head: inout UInt32) {
         let next = self[Int(page)].next
         let previous = self[Int(page)].previous

@@ -5,28 +5,23 @@ internal import Synchronization
 enum RelaxedAtomics {
     static let wordBytes = 8
 
-    @inline(__always)
     static func load(_ address: UnsafeRawPointer) -> UInt64 {
         address.assumingMemoryBound(to: Atomic<UInt64>.self).pointee.load(ordering: .relaxed)
     }
 
-    @inline(__always)
     static func load32(_ address: UnsafeRawPointer) -> UInt32 {
         address.assumingMemoryBound(to: Atomic<UInt32>.self).pointee.load(ordering: .relaxed)
     }
 
-    @inline(__always)
     static func store(_ address: UnsafeMutableRawPointer, _ word: UInt64) {
         address.assumingMemoryBound(to: Atomic<UInt64>.self).pointee.store(word, ordering: .relaxed)
     }
 
-    @inline(__always)
     static func store32(_ address: UnsafeMutableRawPointer, _ word: UInt32) {
         address.assumingMemoryBound(to: Atomic<UInt32>.self).pointee.store(word, ordering: .relaxed)
     }
 
     /// Copies whole words. Both addresses must be aligned to 8 bytes.
-    @inline(__always)
     static func copy(to target: UnsafeMutableRawPointer, from source: UnsafeRawPointer, bytes: Int) {
         var offset = 0
         while offset < bytes {

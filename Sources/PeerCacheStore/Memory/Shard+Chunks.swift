@@ -4,21 +4,18 @@ internal import PeerCacheCore
 extension Shard {
     // MARK: Reading, under the lock
 
-    @inline(__always)
     func key(_ entry: EntryRef) -> UnsafeRawBufferPointer {
         let chunk = slab.address(entry.chunk)
         let header = entry.state.isChain ? ChunkLayout.chainHeader : ChunkLayout.header
         return UnsafeRawBufferPointer(start: chunk + header, count: ChunkLayout.keyBytes(inChunkAt: chunk))
     }
 
-    @inline(__always)
     func layout(_ entry: EntryRef) -> ChunkLayout {
         let keyBytes = ChunkLayout.keyBytes(inChunkAt: slab.address(entry.chunk))
         return ChunkLayout(keyBytes: keyBytes, contentBytes: Int(entry.contentBytes))
     }
 
     /// Returns the tags and the value, or `nil` if they are split over a chain of chunks.
-    @inline(__always)
     func contiguousContent(_ entry: EntryRef) -> UnsafeRawBufferPointer? {
         if entry.state.isChain {
             return nil
@@ -118,7 +115,6 @@ extension Shard {
     // MARK: Contents
 
     /// Writes the key and value into the pending chunks. The index does not point to them yet, but a stale reader may still read them.
-    @inline(__always)
     func fill(_ pending: PendingWrite, _ request: WriteRequest) {
         let layout = request.layout
         guard layout.isChain else {
@@ -159,7 +155,6 @@ extension Shard {
     }
 
     /// Frees the chunks of an entry. They must no longer be reachable from the index.
-    @inline(__always)
     mutating func freeChunks(_ chunk: UInt32, isChain: Bool) {
         if isChain {
             let firstPiece = RelaxedAtomics.load32(slab.address(chunk) + ChunkLayout.firstLinkOffset)
@@ -177,7 +172,6 @@ extension Shard {
         }
     }
 
-    @inline(__always)
     mutating func freeEntry(_ handle: UInt32) {
         slab.free(EntryMemory.item(ofHandle: handle))
     }

@@ -27,7 +27,6 @@ enum SizeClass {
     /// The first of the two classes for directories that are larger than any block. They have 2,048 and 4,096 bytes.
     private static let directoryFirst = 60
 
-    @inline(__always)
     static func bytes(_ sizeClass: UInt8) -> Int {
         let number = Int(sizeClass)
         if number < mediumFirst {
@@ -64,7 +63,6 @@ enum SizeClass {
     }
 
     /// Returns the smallest class that fits a chunk of 1 to 4,096 bytes.
-    @inline(__always)
     static func chunk(_ bytes: Int) -> UInt8 {
         if bytes <= smallBytesMin {
             return 0

@@ -72,17 +72,14 @@ struct Slab: ~Copyable {
         (page &<< pageShift) &+ UInt32(truncatingIfNeeded: offset / unitBytes)
     }
 
-    @inline(__always)
     func address(_ item: UInt32) -> UnsafeMutableRawPointer {
         arena.pointee.base + Self.offset(of: item)
     }
 
-    @inline(__always)
     func page(of item: UInt32) -> UInt32 {
         item &>> Self.pageShift
     }
 
-    @inline(__always)
     func record(_ page: UInt32) -> UnsafeMutablePointer<PageRecord> {
         records + Int(page)
     }
@@ -94,7 +91,6 @@ struct Slab: ~Copyable {
     // MARK: Items
 
     /// Allocates an uninitialized item. Returns 0 if that needs a new page and none is available.
-    @inline(__always)
     mutating func allocate(_ sizeClass: UInt8) -> UInt32 {
         let state = classes + Int(sizeClass)
         if state.pointee.partial == 0 {
@@ -137,7 +133,6 @@ struct Slab: ~Copyable {
     }
 
     /// Frees an item, and overwrites its first word with the link of the free list.
-    @inline(__always)
     mutating func free(_ item: UInt32) {
         let page = page(of: item)
         let record = record(page)

@@ -7,14 +7,12 @@ struct WordWriter {
 
     /// Starts writing at `target`, which must be aligned to 8 bytes. The lowest `headBytes` bytes of `head` are written first. `headBytes`
     /// must be at most 7, and the other bytes of `head` must be zero.
-    @inline(__always)
     init(_ target: UnsafeMutableRawPointer, head: UInt64, headBytes: Int) {
         self.target = target
         word = head
         filled = headBytes
     }
 
-    @inline(__always)
     mutating func append(_ bytes: UnsafeRawBufferPointer) {
         guard let start = bytes.baseAddress else { return }
         let wordBytes = RelaxedAtomics.wordBytes
@@ -68,7 +66,6 @@ struct WordWriter {
         return word
     }
 
-    @inline(__always)
     mutating func finish() {
         if filled > 0 {
             RelaxedAtomics.store(target, word.littleEndian)

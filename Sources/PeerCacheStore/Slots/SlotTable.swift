@@ -54,7 +54,6 @@ struct SlotTable: ~Copyable {
         1 << UInt64(slot & (Self.slotsPerWord - 1))
     }
 
-    @inline(__always)
     func isStored(_ slot: Int) -> Bool {
         guard slots.contains(slot) else { return false }
         return (storedBits[word(of: slot)] & mask(of: slot)) != 0
@@ -104,7 +103,6 @@ struct SlotTable: ~Copyable {
         return Stamp(clock: clocks[position], origin: origins[position])
     }
 
-    @inline(__always)
     func prefetchWatermark(_ bucket: BucketIndex) {
         guard let position = watermarkPosition(bucket) else { return }
         peercache_prefetch(clocks + position)

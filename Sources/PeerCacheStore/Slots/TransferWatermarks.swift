@@ -58,7 +58,6 @@ struct TransferWatermarks: Sendable {
     }
 
     /// Returns the watermark of a key, or `nil` if its cache is not being transferred into the slot.
-    @inline(__always)
     func watermark(_ id: KeyID) -> Stamp? {
         slots.isEmpty ? nil : watermarkDuringTransfer(id)
     }

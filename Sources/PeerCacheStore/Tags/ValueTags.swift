@@ -80,7 +80,6 @@ package struct ValueTags: Hashable, Sendable {
     }
 
     /// Decodes a four-bit length code. The result is the number of tags in the list, including its padding.
-    @inline(__always)
     static func length(ofCode code: UInt32) -> Int {
         if code < 2 {
             return Int(code)
@@ -92,7 +91,6 @@ package struct ValueTags: Hashable, Sendable {
     }
 
     /// Returns the four-bit code of the shortest supported length that can hold `length` tags. If none can, returns the highest code.
-    @inline(__always)
     static func code(forLength length: Int) -> UInt32 {
         var code: UInt32 = 0
         while code < codeMax, Self.length(ofCode: code) < length {

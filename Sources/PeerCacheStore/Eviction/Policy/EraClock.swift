@@ -15,7 +15,7 @@ package struct EraClock {
     package init() {}
 
     /// Counts an insert into a shard that has `entries` entries. Returns whether a new era has begun.
-    @inline(__always) @discardableResult
+    @discardableResult
     package mutating func inserted(entries: Int) -> Bool {
         inserts &+= 1
         guard inserts >= max(1, entries &>> Self.lengthShift) else { return false }

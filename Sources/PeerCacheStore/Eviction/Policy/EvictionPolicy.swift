@@ -71,7 +71,6 @@ package struct EvictionPolicy: ~Copyable {
 
     /// Adds a new entry, whose hash and cost must already be set.
     /// - Parameter explicit: `true` if a caller wrote the value, and `false` if it was loaded. Explicit writes are always admitted.
-    @inline(__always)
     package mutating func inserted(_ handle: UInt32, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru:
@@ -83,7 +82,6 @@ package struct EvictionPolicy: ~Copyable {
     }
 
     /// Records a read. Entries that are not in a list are ignored.
-    @inline(__always)
     package mutating func hit(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
@@ -110,7 +108,6 @@ package struct EvictionPolicy: ~Copyable {
     }
 
     /// Removes an entry from its list. Entries that are not in a list are ignored.
-    @inline(__always)
     package mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
@@ -151,7 +148,6 @@ package struct EvictionPolicy: ~Copyable {
     /// - Parameters:
     ///   - incoming: The cost of the entry that needs the room, or 0 if the memory is needed elsewhere.
     ///   - spared: An entry that must not be evicted, or 0.
-    @inline(__always)
     package mutating func victim(incoming: Int, sparing spared: UInt32 = 0, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         switch kind {
         case .lru:
@@ -170,7 +166,6 @@ package struct EvictionPolicy: ~Copyable {
     package var pieces: Int { tinyLFU.pieces }
 
     /// Whether the sketch is too small or much too large for the number of entries. Check this after an insert or a removal.
-    @inline(__always)
     package var isResizeDue: Bool { kind == .tinyLFU && tinyLFU.isResizeDue }
 
     /// Resizes the sketch by one step, allocating and copying at most 16 KiB. If allocation fails, it keeps its size and returns `false`.

@@ -39,7 +39,6 @@ struct FrequencySketch: ~Copyable {
     var isEmpty: Bool { table.lines == 0 }
 
     /// Estimates how often a key was used recently, up to 15 times. The estimate includes every use since the last halving.
-    @inline(__always)
     func frequency(_ hash: UInt32) -> Int {
         guard !isEmpty else { return 0 }
         let line = table.line(hash)
@@ -54,7 +53,6 @@ struct FrequencySketch: ~Copyable {
     }
 
     /// Records `uses` uses of a key (one to three) in O(1). If a halving is in progress, this also halves the next 4 KiB of counters.
-    @inline(__always)
     mutating func add(_ uses: UInt64, to hash: UInt32) {
         guard !isEmpty else { return }
         let line = table.line(hash)
@@ -78,7 +76,6 @@ struct FrequencySketch: ~Copyable {
         }
     }
 
-    @inline(__always)
     func isResizeDue(entries: Int) -> Bool {
         table.isResizeDue(to: Self.lines(entries))
     }
@@ -98,13 +95,11 @@ struct FrequencySketch: ~Copyable {
 
     // MARK: Helpers
 
-    @inline(__always)
     private static func lines(_ entries: Int) -> Int {
         (entries &+ (wordsPerLine &- 1)) / wordsPerLine
     }
 
     /// Scrambles a hash, so that a key's counters are chosen independently of its line. This is the finalizer of Appleby's MurmurHash3.
-    @inline(__always)
     private static func remix(_ hash: UInt32) -> UInt32 {
         var mixed = (hash ^ (hash &>> 16)) &* 0x85EB_CA6B
         mixed = (mixed ^ (mixed &>> 13)) &* 0xC2B2_AE35
@@ -112,7 +107,6 @@ struct FrequencySketch: ~Copyable {
     }
 
     /// Each row uses one byte of the mixed hash. Its lowest bit selects one of the row's two words, and the next four select a counter.
-    @inline(__always)
     private static func counter(_ mixedHash: UInt32, row: Int) -> Counter {
         let byte = mixedHash &>> UInt32(truncatingIfNeeded: row &* UInt8.bitWidth)
         let word = row &* wordsPerRow &+ Int(byte & 1)

@@ -27,7 +27,6 @@ struct LineTable: ~Copyable {
     }
 
     /// Returns the line for a hash. The table must not be empty.
-    @inline(__always)
     func line(_ hash: UInt32) -> UnsafeMutableRawPointer {
         var index = hash & mask
         if index >= UInt32(truncatingIfNeeded: lines) {
@@ -37,7 +36,6 @@ struct LineTable: ~Copyable {
         return line(at: Int(index))
     }
 
-    @inline(__always)
     func line(at index: Int) -> UnsafeMutableRawPointer {
         assert(index < lines)
         // A table that has lines always has a directory.
@@ -45,7 +43,6 @@ struct LineTable: ~Copyable {
         return piece + (index % Self.pieceLines) * Self.lineBytes
     }
 
-    @inline(__always)
     func isResizeDue(to wanted: Int) -> Bool {
         let rounded = Self.rounded(wanted)
         // Shrink with hysteresis, so that an entry count that hovers around a boundary does not allocate and free repeatedly.
@@ -78,7 +75,6 @@ struct LineTable: ~Copyable {
     }
 
     /// Rounds a line count to a supported size. Above 16 KiB, a piece is added only if at least three quarters of the piece are needed.
-    @inline(__always)
     private static func rounded(_ wanted: Int) -> Int {
         if wanted <= pieceLines {
             let steps = (wanted &+ (stepLines &- 1)) / stepLines

@@ -32,7 +32,6 @@ package enum PolicyState {
     package static let all = queueMask | frequencyMask | admitted
 
     /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. If the hit changes nothing, this returns `nil` and no lock is needed.
-    @inline(__always)
     package static func afterHit(_ state: UInt8) -> UInt8? {
         let isSaturated = (state & frequencyMask) == frequencyMask
         if isSaturated {
@@ -43,22 +42,18 @@ package enum PolicyState {
 }
 
 extension PolicyEntries {
-    @inline(__always)
     func queue(_ handle: UInt32) -> UInt8 {
         state(handle) & PolicyState.queueMask
     }
 
-    @inline(__always)
     func setQueue(_ handle: UInt32, _ queue: UInt8) {
         setState(handle, queue, mask: PolicyState.queueMask)
     }
 
-    @inline(__always)
     func frequency(_ handle: UInt32) -> UInt8 {
         (state(handle) & PolicyState.frequencyMask) >> PolicyState.frequencyShift
     }
 
-    @inline(__always)
     func setFrequency(_ handle: UInt32, _ frequency: UInt8) {
         setState(handle, frequency << PolicyState.frequencyShift, mask: PolicyState.frequencyMask)
     }

@@ -12,7 +12,6 @@ package struct PolicyList {
         self.queue = queue
     }
 
-    @inline(__always)
     mutating func pushFront(_ handle: UInt32, _ entries: some PolicyEntries) {
         assert(entries.queue(handle) == 0)
         entries.setQueue(handle, queue)
@@ -36,7 +35,6 @@ package struct PolicyList {
         cost &+= entries.cost(handle)
     }
 
-    @inline(__always)
     mutating func remove(_ handle: UInt32, _ entries: some PolicyEntries) {
         assert(entries.queue(handle) == queue)
         unlink(handle, entries)
@@ -45,7 +43,6 @@ package struct PolicyList {
         cost &-= entries.cost(handle)
     }
 
-    @inline(__always)
     mutating func moveToFront(_ handle: UInt32, _ entries: some PolicyEntries) {
         assert(entries.queue(handle) == queue)
         guard handle != front else { return }
@@ -54,7 +51,6 @@ package struct PolicyList {
     }
 
     /// Returns the oldest entry other than `spared`, or 0 if there is none.
-    @inline(__always)
     func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 {
         guard back != 0, back == spared else { return back }
         return entries.newer(back)
@@ -80,7 +76,6 @@ package struct PolicyList {
         }
     }
 
-    @inline(__always)
     private mutating func link(_ handle: UInt32, _ entries: some PolicyEntries) {
         entries.setNewer(handle, 0)
         entries.setOlder(handle, front)
@@ -92,7 +87,6 @@ package struct PolicyList {
         front = handle
     }
 
-    @inline(__always)
     private mutating func unlink(_ handle: UInt32, _ entries: some PolicyEntries) {
         let newer = entries.newer(handle)
         let older = entries.older(handle)

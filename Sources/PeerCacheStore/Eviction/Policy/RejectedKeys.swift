@@ -24,7 +24,6 @@ struct RejectedKeys {
     private var words = SIMD64<UInt64>.zero
 
     /// Whether the key is part of the sample in a cache with this many entries. The probability is `count / entries`.
-    @inline(__always)
     static func isSampled(_ hash: UInt32, entries: Int) -> Bool {
         let fraction = mix(hash) &>> 32  // This is uniform in 0..<1, in units of 2^-32.
         return fraction &* UInt64(entries) < (UInt64(count) &<< 32)
@@ -53,7 +52,6 @@ struct RejectedKeys {
     }
 
     /// Spreads a hash's bits by multiplying it by 2^64 divided by the golden ratio.
-    @inline(__always)
     private static func mix(_ hash: UInt32) -> UInt64 {
         UInt64(hash) &* 0x9E37_79B9_7F4A_7C15
     }

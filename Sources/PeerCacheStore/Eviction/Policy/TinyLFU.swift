@@ -57,7 +57,6 @@ struct TinyLFU: ~Copyable {
         }
     }
 
-    @inline(__always)
     private mutating func detectShift(inserting hash: UInt32, era: UInt8, _ entries: some PolicyEntries) {
         guard RejectedKeys.isSampled(hash, entries: count) else { return }
         shift.inserted()
@@ -74,7 +73,6 @@ struct TinyLFU: ~Copyable {
     }
 
     /// Records a hit, unless the entry's hit counter is already at its maximum. Lock-free readers do not report such hits either.
-    @inline(__always)
     mutating func hit(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard let state = PolicyState.afterHit(entries.state(handle)) else { return }
         entries.setState(handle, state, mask: PolicyState.frequencyMask)
@@ -98,7 +96,6 @@ struct TinyLFU: ~Copyable {
         hit(handle, entries)
     }
 
-    @inline(__always)
     mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
         if entries.queue(handle) == window.queue {
             window.remove(handle, entries)
@@ -213,7 +210,6 @@ struct TinyLFU: ~Copyable {
     }
 
     /// Gives an entry a second chance if it has had a hit while in its queue. Returns whether the entry was moved to the front.
-    @inline(__always)
     private mutating func requeueIfUsed(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) -> Bool {
         let frequency = entries.frequency(handle)
         guard frequency > 0 else { return false }
@@ -258,7 +254,6 @@ struct TinyLFU: ~Copyable {
         entriesExpected = 0
     }
 
-    @inline(__always)
     var isResizeDue: Bool { sketch.isResizeDue(entries: max(entriesExpected, count)) }
 
     mutating func resize(_ memory: some PolicyMemory) -> Bool {

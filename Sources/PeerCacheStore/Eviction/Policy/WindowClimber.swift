@@ -21,19 +21,16 @@ struct WindowClimber {
     private var misses = 0
     private var lastRatio: Double?
 
-    @inline(__always)
     mutating func hit(entries: Int) {
         hits &+= 1
         climbIfDue(entries)
     }
 
-    @inline(__always)
     mutating func missed(entries: Int) {
         misses &+= 1
         climbIfDue(entries)
     }
 
-    @inline(__always)
     private mutating func climbIfDue(_ entries: Int) {
         if hits &+ misses >= max(Self.entriesMin, entries) &* Self.requestsPerEntry {
             climb()

@@ -21,7 +21,6 @@ struct WorkingSetShift {
 
     var isDetected: Bool { score > Self.threshold }
 
-    @inline(__always)
     mutating func inserted() {
         score = max(0, score &- 1)
     }
@@ -37,7 +36,6 @@ struct WorkingSetShift {
     }
 
     /// Lowers the score for a hit in the main queue. During a shift, hits on newly admitted entries are expected, so they are ignored.
-    @inline(__always)
     mutating func hitInMain(entryEra: UInt8) {
         if !isDetected || entryEra == idleSince {
             score = max(0, score &- Self.hitPenalty)
