@@ -23,6 +23,12 @@ import Testing
         #expect(allows(Freshness(.primaryBackup), changeAt: 100, readAt: 102, returning: 1))
     }
 
+    @Test func readMustReturnAVersionThatWasWritten() {
+        #expect(!allows(Freshness(.primaryBackup), changeAt: 100, readAt: 102, returning: 2))
+        #expect(!allows(Freshness(.primaryBackup), changeAt: 100, readAt: 50, returning: 1))
+        #expect(!allows(Freshness(.primaryBackup), changeAt: 100, readAt: 50, returning: nil))
+    }
+
     @Test func lagAppliesOnlyToOtherInstances() {
         var freshness = Freshness(.primaryBackup)
         freshness.lag = .seconds(1)

@@ -5,17 +5,21 @@ import PeerCacheTransport
 import Testing
 
 @Suite(.parallel) struct SimulatedProcessTests {
+    private final class Log: Sendable {
+        let numbers = Lock<[Int]>([])
+    }
+
     private func orderOfTasks(seed: UInt64) async throws -> [Int] {
-        let order = Lock<[Int]>([])
+        let log = Log()
         try await TestRuntime.run(seed: seed) { runtime in
             let process = SimulatedProcess(on: runtime, wallClockError: .zero)
             await withDiscardingTaskGroup { group in
                 for number in 0..<20 {
-                    group.addTask(executorPreference: process) { order.withLock { $0.append(number) } }
+                    group.addTask(executorPreference: process) { log.numbers.withLock { $0.append(number) } }
                 }
             }
         }
-        return order.withLock { $0 }
+        return log.numbers.withLock { $0 }
     }
 
     @Test func seedDecidesTheOrderOfTasks() async throws {
@@ -28,20 +32,20 @@ import Testing
     @Test func pauseAlsoStopsTheUnstructuredTasksOfAProcess() async throws {
         try await TestRuntime.run(seed: 1) { runtime in
             let process = SimulatedProcess(on: runtime, wallClockError: .zero)
-            let hasWoken = Lock(false)
+            let log = Log()
             let outer = Task(executorPreference: process) {
                 try await Task.detached {
                     try await ClusterClock.sleep(for: .seconds(2))
-                    hasWoken.withLock { $0 = true }
+                    log.numbers.withLock { $0.append(1) }
                 }.value
             }
             try await ClusterClock.sleep(for: .seconds(1))
             process.pause()
             try await ClusterClock.sleep(for: .seconds(10))
-            #expect(hasWoken.withLock { $0 } == false)
+            #expect(log.numbers.withLock { $0 } == [])
             process.resume()
             try await outer.value
-            #expect(hasWoken.withLock { $0 } == true)
+            #expect(log.numbers.withLock { $0 } == [1])
         }
     }
 }

@@ -17,7 +17,7 @@ extension Settings {
     /// The variables that this package's manifest, scripts and tests use. Each entry is a prefix: `BENCH` covers `PEERCACHE_BENCH_SECRET`.
     private static let developmentVariables = [
         "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
-        "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
+        "PAGES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
     ]
     /// Variables that tell this package's scripts where a program is. If the value is not a path, the user probably mistyped a setting.
     private static let programVariables = ["PEERCACHE_NODE", "PEERCACHE_REDIS_SERVER"]

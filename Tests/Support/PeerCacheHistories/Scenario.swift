@@ -32,6 +32,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
     let copies: Int
     let detectsFailuresFast: Bool
     let evictsLeastRecentlyUsed: Bool
+    /// How far the wall clocks of two instances can differ.
+    let clockSkewMax: Duration
     /// The longest time that a client waits between two calls.
     let thinkTimeMax: Duration
 
@@ -52,6 +54,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
         copies = 2 + random.below(2)
         detectsFailuresFast = random.below(3) > 0
         evictsLeastRecentlyUsed = random.below(3) == 0
+        clockSkewMax = .milliseconds([0, 50, 2_000][random.below(3)])
         thinkTimeMax = .milliseconds([100, 300, 800][random.below(3)])
 
         let drawnCount = [2, 3, 3, 3, 4, 4, 5, 5][random.below(8)]
@@ -68,6 +71,10 @@ package struct Scenario: Sendable, CustomStringConvertible {
             kinds = Self.pairEpisodes
         } else {
             instanceCount = max(3, drawnCount)
+        }
+        // A long partition lasts minutes of simulated time, so only one scenario in three can have one.
+        if random.below(3) > 0 {
+            kinds.removeAll { $0 == .longPartition }
         }
         if let episode {
             kinds = [episode]

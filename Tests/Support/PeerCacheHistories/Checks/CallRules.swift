@@ -6,6 +6,7 @@ package enum CallRules {
     private static let loadDurationMax = Duration.seconds(60)
     /// An owner may write for 500 ms after its last contact with a majority.
     private static let writeLeaseDuration = Duration.milliseconds(550)
+    private static let isolatingFaults: [Episode.Kind] = [.partition, .longPartition, .firewall, .failingDiscovery]
 
     /// Returns a description of each broken guarantee.
     package static func violations(in history: History) -> [String] {
@@ -47,8 +48,9 @@ package enum CallRules {
     private static func isAcknowledgedWithoutMajority(_ call: Call, in history: History) -> Bool {
         guard call.operation.kind == .write, call.outcome == .succeeded else { return false }
         return history.faults.contains { fault in
-            guard [.partition, .firewall, .blockedStart].contains(fault.kind), fault.victims.contains(call.instance) else { return false }
-            return call.start > fault.start + writeLeaseDuration && call.end < fault.repairedAt
+            guard isolatingFaults.contains(fault.kind), fault.victims.contains(call.instance) else { return false }
+            let end = min(fault.repairedAt, fault.start + Deployment.isolationTimeout)
+            return call.start > fault.start + writeLeaseDuration && call.end < end
         }
     }
 }

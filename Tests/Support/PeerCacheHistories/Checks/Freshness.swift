@@ -31,6 +31,8 @@ package struct Freshness: Sendable {
     /// Which values can be lost, so that a read returns nil.
     package enum Durability: Sendable {
         case none
+        /// A loader restores a lost value, so no read returns nil.
+        case reloadable
         /// A value can be lost if a fault begins before it has been replicated.
         case onceReplicated
         /// An acknowledged value survives the failure of one instance.
@@ -41,13 +43,17 @@ package struct Freshness: Sendable {
     private static let replicationTime = Duration.seconds(1)
 
     package var faultTolerance: FaultTolerance
-    package var durability = Durability.none
+    package var durability = Durability.reloadable
+    /// Whether an instance that cannot reach a key's owner may have a replica to read from.
+    package var hasReplicas = true
     /// How long instances other than the writer may take to see a change, as with a near cache.
     package var lag = Duration.zero
     /// How long stale reads may continue once the cluster has recovered. Journals are replayed in this time.
     package var recoveryTime = Duration.seconds(2)
     /// Whether the instance that made a change never reads an older version, as `invalidate` promises.
     package var writerSeesChange = false
+    /// Whether an earlier change is allowed to win over the given one.
+    package var mayBeOvertaken: @Sendable (Call) -> Bool = { _ in false }
 
     package init(_ faultTolerance: FaultTolerance) {
         self.faultTolerance = faultTolerance
@@ -58,6 +64,12 @@ package struct Freshness: Sendable {
     ///   - changes: All changes of the key, oldest first.
     /// - Returns: A description of the broken guarantee, or nil.
     package func violation(by read: Call, returning version: Int?, after changes: [Change], in history: History) -> String? {
+        if version == nil, durability == .reloadable {
+            return "A read returned nil although its loader has a value: \(read)"
+        }
+        if let version, version != 0, !changes.contains(where: { $0.version == version && $0.call.start <= read.end }) {
+            return "A read returned version \(version), which its cluster had not written: \(read)"
+        }
         guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
         let missed = changes.reversed().prefix { $0.version > seen }
         guard let binding = missed.first(where: { binds($0.call, read, in: history) }) else { return nil }
@@ -83,7 +95,8 @@ package struct Freshness: Sendable {
 
     private func binds(_ change: Call, _ read: Call, in history: History) -> Bool {
         guard change.outcome == .succeeded, change.end < read.start else { return false }
-        if writerSeesChange, change.instance == read.instance {
+        guard !mayBeOvertaken(change) else { return false }
+        if writerSeesChange, change.instance == read.instance, !history.ranInSeparateCluster(change) {
             return true
         }
         guard change.end + lag < read.start else { return false }
@@ -102,7 +115,8 @@ package struct Freshness: Sendable {
         let isWriterVictim = fault.victims.contains(change.instance)
         let isReaderVictim = fault.victims.contains(read.instance)
         // The writer repeats a lost change. If it dies too, nothing does.
-        if isWriterVictim, history.lifetimes[change.instance].endedAt <= fault.recoveredAt {
+        let canBeLost = durability != .onceAcknowledged || history.mayLoseData(from: change.start, to: read.end)
+        if canBeLost, isWriterVictim, history.lifetimes[change.instance].endedAt <= fault.recoveredAt {
             return true
         }
         guard read.start <= fault.recoveredAt + recoveryTime + lag else { return false }
@@ -116,7 +130,7 @@ package struct Freshness: Sendable {
         case .primaryBackup:
             let reachedNewOwner = !isWriterVictim && change.start > fault.failedOverAt && change.end < fault.repairedAt
             // A process that resumes from a pause asks the new owner. An instance that is cut off can still read its own replica.
-            let readsAtNewOwner = !isReaderVictim || fault.kind == .pause
+            let readsAtNewOwner = !isReaderVictim || fault.kind == .pause || !hasReplicas
             return !(reachedNewOwner && readsAtNewOwner)
         }
     }

@@ -12,22 +12,27 @@ final class Deployment: Sendable {
 
     /// Lists the running instances of a region, as DNS would. A separated instance and the others do not see each other.
     private struct Discovery: PeerDiscovery {
+        struct Unavailable: Error {}
+
         let deployment: Deployment
         let region: String
         let asker: Instance
 
         func peers() async throws -> [String] {
-            let visible = asker.phase == .separated ? [asker] : deployment.running(in: region).filter { $0.phase != .separated }
+            guard asker.phase != .searching else {
+                throw Unavailable()
+            }
+            let listed = deployment.running(in: region).filter { $0.phase != .separated && $0.phase != .searching }
+            let visible = asker.phase == .separated ? [asker] : listed
             return visible.map { "127.0.0.1:\($0.port)" }
         }
     }
 
     static let requestTimeout = Duration.seconds(2)
-    static let isolationTimeout = Duration.seconds(30)
+    static let isolationTimeout = Duration.seconds(25)
     /// A storm, or a crash in a cluster of two, can lose the quorum of a strict cache. No other fault lasts this long for two peers.
     private static let strictResetAfter = Duration.seconds(40)
     private static let firstPort = 7_000
-    private static let wallClockErrorMax = Duration.seconds(2)
     private static let delayBetweenRegions = Duration.milliseconds(40)
     private static let pollInterval = Duration.milliseconds(50)
     /// A peer that has lost all others needs more than a minute to declare them dead, and then waits for the isolation timeout.
@@ -58,7 +63,7 @@ final class Deployment: Sendable {
     @discardableResult
     func startInstance(in region: String, port: Int? = nil, phase: Instance.Phase = .serving) -> Instance {
         let number = all.count
-        let process = SimulatedProcess(on: recorder.runtime, wallClockError: recorder.duration(upTo: Self.wallClockErrorMax))
+        let process = SimulatedProcess(on: recorder.runtime, wallClockError: recorder.duration(upTo: scenario.clockSkewMax))
         let instance = Instance(
             number: number,
             region: region,
@@ -124,11 +129,13 @@ final class Deployment: Sendable {
 
     // MARK: Waiting
 
-    /// Waits until the instances of each region agree on their members, and have no data left to transfer.
     func settle() async throws {
-        try await wait(until: "the cluster has settled") {
-            scenario.regions.allSatisfy { isSettled(running(in: $0)) } && running.allSatisfy(hasDeliveredInvalidations)
-        }
+        try await wait(until: "the cluster has settled") { isSettled }
+    }
+
+    /// Whether the instances of each region agree on their members, and have no data left to transfer.
+    var isSettled: Bool {
+        scenario.regions.allSatisfy { isSettled(running(in: $0)) } && running.allSatisfy(hasDeliveredInvalidations)
     }
 
     /// Whether the given instances form a ready cluster without any other member, and have no data left to transfer.

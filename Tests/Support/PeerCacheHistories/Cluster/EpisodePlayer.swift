@@ -3,6 +3,9 @@ import PeerCacheTestRuntime
 
 /// Plays one ``Episode`` in one region: it injects the fault, repairs it, and waits until the cluster has recovered.
 struct EpisodePlayer {
+    private static let quietPeriod = Duration.milliseconds(500)
+    private static let relapsesMax = 100
+
     let deployment: Deployment
     let recorder: Recorder
     let region: String
@@ -13,15 +16,28 @@ struct EpisodePlayer {
         recorder.trace("episode \(kind) begins")
         recorder.update { $0.episodes.append(Episode(kind, start: recorder.now)) }
         try await inject(kind)
-        mark(\.repairedAt)
+        mark(\.repairedAt, at: recorder.now)
         for instance in deployment.all {
             deployment.repairLinks(of: instance)
         }
         while instances.count < deployment.scenario.instanceCount {
             deployment.startInstance(in: region)
         }
-        try await deployment.settle()
-        mark(\.recoveredAt)
+        mark(\.recoveredAt, at: try await waitForRecovery())
+    }
+
+    /// Returns the time from which the cluster stayed settled. A peer that has just resumed from a pause, for example, looks settled until
+    /// it notices that its connections have timed out.
+    private func waitForRecovery() async throws -> SimulatedTime {
+        for _ in 0..<Self.relapsesMax {
+            try await deployment.settle()
+            let settledAt = recorder.now
+            let hasRelapsed = await deployment.wait(atMost: Self.quietPeriod) { !deployment.isSettled }
+            if !hasRelapsed {
+                return settledAt
+            }
+        }
+        throw Deployment.Stalled(description: "The cluster did not stay settled at \(recorder.now)")
     }
 
     private func inject(_ kind: Episode.Kind) async throws {
@@ -52,8 +68,8 @@ struct EpisodePlayer {
             await cutOff([chooseVictim()], .rejecting, for: drawOutage())
         case .longPartition:
             try await separate(chooseVictim())
-        case .blockedStart:
-            await startBlocked()
+        case .failingDiscovery:
+            await startWithoutDiscovery()
         case .loneStart:
             try await startAlone()
         case .regionOutage:
@@ -189,11 +205,11 @@ struct EpisodePlayer {
         try await merge(victim)
     }
 
-    private func startBlocked() async {
-        let victim = deployment.startInstance(in: region)
+    private func startWithoutDiscovery() async {
+        let victim = deployment.startInstance(in: region, phase: .searching)
         addVictim(victim)
-        deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
-        await recorder.sleep(upTo: .seconds(8))
+        await recorder.sleep(for: drawOutage())
+        victim.enter(.serving)
     }
 
     private func startAlone() async throws {
@@ -257,7 +273,7 @@ struct EpisodePlayer {
         let end = recorder.now + duration
         let survivors = others(than: victims).filter { $0.region == region }
         if !survivors.isEmpty, await deployment.wait(atMost: duration, until: { deployment.isSettled(survivors) }) {
-            mark(\.failedOverAt)
+            mark(\.failedOverAt, at: recorder.now)
         }
         await recorder.sleep(for: end - recorder.now)
     }
@@ -283,7 +299,7 @@ struct EpisodePlayer {
         recorder.update { $0.episodes[$0.episodes.count - 1].victims.append(instance.number) }
     }
 
-    private func mark(_ milestone: WritableKeyPath<Episode, SimulatedTime>) {
-        recorder.update { $0.episodes[$0.episodes.count - 1][keyPath: milestone] = recorder.now }
+    private func mark(_ milestone: WritableKeyPath<Episode, SimulatedTime>, at time: SimulatedTime) {
+        recorder.update { $0.episodes[$0.episodes.count - 1][keyPath: milestone] = time }
     }
 }

@@ -9,6 +9,8 @@ import PeerCacheTestRuntime
 final class Instance: Sendable {
     enum Phase {
         case serving
+        /// The instance serves, but its discovery fails, and no other instance knows of it.
+        case searching
         /// The instance forms a cluster of its own, so its clients may only make the calls whose outcome a merge defines.
         case separated
         /// The clients have stopped, because the history is about to end.
@@ -126,7 +128,7 @@ final class Instance: Sendable {
         while true {
             await recorder.sleep(upTo: thinkTimeMax)
             switch phase {
-            case .serving:
+            case .serving, .searching:
                 await client.makeCall()
             case .separated:
                 await client.makeCallWhileSeparated()

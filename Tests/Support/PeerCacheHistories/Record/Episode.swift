@@ -25,8 +25,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         case firewall
         /// An instance is cut off until it has resumed as a separate cluster.
         case longPartition
-        /// An instance starts while it cannot reach the others, and joins before its search has ended.
-        case blockedStart
+        /// An instance starts while its discovery fails, so it must keep searching for its cluster.
+        case failingDiscovery
         /// An instance starts without knowing of the others, founds its own cluster, and merges later.
         case loneStart
         /// The regions cannot reach each other.
@@ -36,6 +36,8 @@ package struct Episode: Sendable, CustomStringConvertible {
 
         /// Whether the episode is a failure. The other episodes are routine, and no call may notice them.
         package var isFault: Bool { self != .deploy && self != .scaling }
+
+        var separatesVictim: Bool { self == .longPartition || self == .loneStart }
     }
 
     package let kind: Kind

@@ -2,8 +2,6 @@ import PeerCache
 
 /// Pages are built from summaries, and summaries from products. Invalidating a product must remove both.
 struct DerivedValues: Workload {
-    private static let keys = 0..<6
-
     private let copies: Int
     private let recorder: Recorder
     private let rows: VersionLedger
@@ -14,6 +12,8 @@ struct DerivedValues: Workload {
         rows = VersionLedger(recorder)
     }
 
+    private var keys: KeyWindow { KeyWindow(recorder) }
+
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let products = peer.cache("products", key: Int.self, value: Int.self, options: CacheOptions(copies: copies)) { key in
             try await rows.query(key)
@@ -21,16 +21,15 @@ struct DerivedValues: Workload {
         let summaries = derivedCache("summaries", from: products, on: peer)
         let pages = derivedCache("pages", from: summaries, on: peer)
         var client = Client {
-            let key = recorder.number(in: Self.keys)
             if recorder.oneIn(8) {
-                await change(key, products, on: instance)
+                await change(keys.keyToChange(), products, on: instance)
             } else {
-                await read(key, recorder.oneIn(2) ? summaries : pages, on: instance)
+                await read(keys.keyToRead(), recorder.oneIn(2) ? summaries : pages, on: instance)
             }
         }
-        client.makeCallWhileSeparated = { await change(recorder.number(in: Self.keys), products, on: instance) }
+        client.makeCallWhileSeparated = { await change(keys.keyToChange(), products, on: instance) }
         client.readAll = {
-            for key in Self.keys {
+            for key in keys.usedKeys {
                 await read(key, pages, on: instance)
             }
         }

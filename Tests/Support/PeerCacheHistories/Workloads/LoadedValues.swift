@@ -2,7 +2,6 @@ import PeerCache
 
 /// A cache in front of a database. The application changes rows, invalidates them, and reads them in every way that runs a loader.
 struct LoadedValues: Workload {
-    private static let keys = 0..<12
     /// The default of `nearFor`.
     static let nearFor = Duration.seconds(1)
 
@@ -22,9 +21,10 @@ struct LoadedValues: Workload {
 
     /// Uses the default options, or adds expiry and refreshes, or turns the near cache off.
     static func ordinary(copies: Int, _ recorder: Recorder) -> LoadedValues {
-        var options = CacheOptions(copies: recorder.oneIn(6) ? 1 : copies)
+        var options = CacheOptions(copies: recorder.oneIn(4) ? 1 : copies)
         var freshness = Freshness(.primaryBackup)
         freshness.writerSeesChange = true
+        freshness.hasReplicas = options.copies > 1
         if recorder.oneIn(2) {
             options.nearFor = .zero
         } else {
@@ -47,6 +47,8 @@ struct LoadedValues: Workload {
         LoadedValues(name: "regional-rows", options: CacheOptions(), freshness: .acrossRegions, recorder)
     }
 
+    private var keys: KeyWindow { KeyWindow(recorder) }
+
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let cache = peer.cache(name, key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
         var client = Client {
@@ -57,12 +59,16 @@ struct LoadedValues: Workload {
             }
         }
         client.makeCallWhileSeparated = { await changeRow(cache, on: instance) }
-        client.readAll = { await readMany(Array(Self.keys), cache, on: instance) }
+        client.readAll = {
+            for key in keys.usedKeys {
+                await get(key, cache, on: instance)
+            }
+        }
         return client
     }
 
     private func changeRow(_ cache: Cache<Int, Int>, on instance: Instance) async {
-        let key = recorder.number(in: Self.keys)
+        let key = keys.keyToChange()
         // A strict cache's guarantee starts when a removal is confirmed, and `invalidate` does not report that.
         if freshness.faultTolerance == .strict {
             await rows.change(key, .init("\(name).remove", .write), on: instance) { _ in try await cache.remove(key) }
@@ -72,21 +78,26 @@ struct LoadedValues: Workload {
     }
 
     private func read(_ cache: Cache<Int, Int>, on instance: Instance) async {
-        let key = recorder.number(in: Self.keys)
+        let key = keys.keyToRead()
         switch recorder.number(in: 0..<6) {
         case 0:
-            await readMany(Array(recorder.shuffled(Array(Self.keys)).prefix(4)), cache, on: instance)
+            let batch = Set((0..<4).map { _ in keys.keyToRead() })
+            await readMany(batch.sorted(), cache, on: instance)
         case 1:
             await rows.read(key, .init("\(name).getOrLoad", .load), on: instance) {
                 try await cache.getOrLoad(key) { try await rows.query(key) }
             }
         default:
-            await rows.read(key, .init("\(name).get", .load), on: instance) { try await cache.get(key) }
+            await get(key, cache, on: instance)
         }
     }
 
-    private func readMany(_ keys: [Int], _ cache: Cache<Int, Int>, on instance: Instance) async {
-        await rows.read(keys, .init("\(name).getMany", .load), on: instance) { try await cache.getMany(keys) }
+    private func get(_ key: Int, _ cache: Cache<Int, Int>, on instance: Instance) async {
+        await rows.read(key, .init("\(name).get", .load), on: instance) { try await cache.get(key) }
+    }
+
+    private func readMany(_ batch: [Int], _ cache: Cache<Int, Int>, on instance: Instance) async {
+        await rows.read(batch, .init("\(name).getMany", .load), on: instance) { try await cache.getMany(batch) }
     }
 
     func violations(in history: History) -> [String] {

@@ -13,6 +13,8 @@ final class RateLimits: Workload {
     /// The workload moves on to new keys after this many calls, so that limits are reached throughout the history.
     private static let callsPerRound = 60
     private static let keysPerRound = 4
+    /// An owner replicates a count without waiting, so a fault can lose the requests of this period.
+    private static let replicationTime = Duration.milliseconds(200)
 
     private let recorder: Recorder
     private let state = Lock(State())
@@ -23,12 +25,21 @@ final class RateLimits: Workload {
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let limiter = peer.rateLimiter("requests", key: Int.self, limit: Self.limit, per: .hours(1))
-        return Client { await self.take(limiter, on: instance) }
+        var client = Client {
+            let key = self.round * Self.keysPerRound + self.recorder.number(in: 0..<Self.keysPerRound)
+            await self.take(key, limiter, on: instance)
+        }
+        client.readAll = {
+            for key in 0..<self.round * Self.keysPerRound where self.recorder.oneIn(4) {
+                await self.take(key, limiter, on: instance)
+            }
+        }
+        return client
     }
 
-    private func take(_ limiter: RateLimiter<Int>, on instance: Instance) async {
-        let round = state.withLock { $0.calls.count } / Self.callsPerRound
-        let key = round * Self.keysPerRound + recorder.number(in: 0..<Self.keysPerRound)
+    private var round: Int { state.withLock { $0.calls.count } / Self.callsPerRound }
+
+    private func take(_ key: Int, _ limiter: RateLimiter<Int>, on instance: Instance) async {
         let call = recorder.beginCall(.init("requests.take", .bestEffort), key: key, on: instance)
         state.withLock { $0.calls.append(call) }
         let isAllowed = await recorder.run(call) { await limiter.take(key).isAllowed }
@@ -39,15 +50,21 @@ final class RateLimits: Workload {
         let state = state.withLock { $0 }
         let callsByKey = Dictionary(grouping: state.calls) { history.calls[$0].key }
         return callsByKey.sorted { $0.key < $1.key }.compactMap { key, indices in
+            let calls = indices.map { history.calls[$0] }
             let allowedCount = indices.count { state.decisions[$0] == true }
-            let isUndisturbed = indices.allSatisfy { history.isUndisturbed(history.calls[$0]) }
-            let span = history.calls[indices[0]].start...history.calls[indices[indices.count - 1]].start
-            let spansFault = history.faults.contains { span.contains($0.start) }
-            // While an owner is unreachable, each instance may allow the limit once more.
-            let isExact = isUndisturbed && !spansFault
-            let expected = isExact ? min(Self.limit, indices.count)...Self.limit : 0...Self.limit * (history.lifetimes.count + 1)
-            guard !expected.contains(allowedCount) else { return nil }
-            return "Key \(key) of the rate limiter was allowed \(allowedCount) of \(indices.count) requests in \(span)"
+            guard !allowedCounts(of: calls, in: history).contains(allowedCount) else { return nil }
+            return "Key \(key) of the rate limiter was allowed \(allowedCount) of \(calls.count) requests, the first of them \(calls[0])"
         }
+    }
+
+    /// A fault between two calls must not change the count. During a fault, each instance may allow the limit once more.
+    private func allowedCounts(of calls: [Call], in history: History) -> ClosedRange<Int> {
+        let isDisturbed = calls.contains { call in
+            !history.isUndisturbed(call) || history.faults.contains { $0.overlaps(call, margin: Self.replicationTime) }
+        }
+        if isDisturbed || history.mayLoseData(from: calls[0].start, to: calls[calls.count - 1].end) {
+            return 0...Self.limit * (history.lifetimes.count + 1)
+        }
+        return min(Self.limit, calls.count)...Self.limit
     }
 }

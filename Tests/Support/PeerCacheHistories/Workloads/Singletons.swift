@@ -77,12 +77,15 @@ final class Singletons: Workload {
             return true
         }
         return history.faults.contains { fault in
-            let isSplit = fault.kind == .longPartition || fault.kind == .loneStart
             let isSplitRun = [earlier, later].contains { run in
                 fault.victims.contains(run.instance) && run.start >= fault.start && run.start <= fault.recoveredAt
             }
             let wasPaused = fault.kind == .pause && fault.victims.contains(earlier.instance)
-            return (isSplit && isSplitRun) || (wasPaused && earlier.lastStep < fault.repairedAt + Self.stepInterval)
+            let endsAfterMerge = min(earlier.lastStep, later.lastStep) <= fault.recoveredAt + Self.takeoverTimeMax
+            if fault.kind.separatesVictim {
+                return isSplitRun && endsAfterMerge
+            }
+            return wasPaused && earlier.lastStep < fault.repairedAt + Self.stepInterval
         }
     }
 }

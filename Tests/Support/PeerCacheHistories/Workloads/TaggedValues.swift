@@ -2,8 +2,7 @@ import PeerCache
 
 /// Several cached lists are built from each row, and the application invalidates them by the row's tag, or clears the cache.
 struct TaggedValues: Workload {
-    private static let rowKeys = 0..<4
-    private static let listsPerRow = 4
+    private static let listsPerRow = 2
 
     private let copies: Int
     private let recorder: Recorder
@@ -15,22 +14,23 @@ struct TaggedValues: Workload {
         rows = VersionLedger(recorder)
     }
 
+    private var keys: KeyWindow { KeyWindow(recorder) }
+
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let lists = peer.cache("lists", key: Int.self, value: Int.self, codec: .json, options: CacheOptions(copies: copies)) { list, _ in
             let row = list / Self.listsPerRow
             return Loaded(try await rows.query(row), tags: ["row:\(row)"])
         }
         var client = Client {
-            let row = recorder.number(in: Self.rowKeys)
             if recorder.oneIn(10) {
-                await change(row, lists, on: instance)
+                await change(keys.keyToChange(), lists, on: instance)
             } else {
-                await readList(of: row, lists, on: instance)
+                await readList(of: keys.keyToRead(), lists, on: instance)
             }
         }
-        client.makeCallWhileSeparated = { await change(recorder.number(in: Self.rowKeys), lists, on: instance) }
+        client.makeCallWhileSeparated = { await change(keys.keyToChange(), lists, on: instance) }
         client.readAll = {
-            for row in Self.rowKeys {
+            for row in keys.usedKeys {
                 await readList(of: row, lists, on: instance)
             }
         }
@@ -38,7 +38,7 @@ struct TaggedValues: Workload {
     }
 
     private func change(_ row: Int, _ lists: Cache<Int, Int>, on instance: Instance) async {
-        if recorder.oneIn(8) {
+        if recorder.oneIn(30) {
             await rows.change(row, .init("lists.invalidateAll", .bestEffort), on: instance) { _ in await lists.invalidateAll() }
         } else {
             await rows.change(row, .init("lists.invalidateTag", .bestEffort), on: instance) { _ in

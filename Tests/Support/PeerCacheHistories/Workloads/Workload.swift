@@ -39,7 +39,7 @@ extension Scenario {
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
         case .strictValues:
-            [StrictValues(recorder)]
+            [StrictValues(recorder), WrittenValues.strict(recorder)]
         case .strictLoads:
             [LoadedValues.strict(recorder)]
         case .counters:
@@ -49,7 +49,7 @@ extension Scenario {
         case .dependencies:
             [DerivedValues(copies: copies, recorder)]
         case .everywhere:
-            [EverywhereValue(recorder)]
+            [EverywhereValue(clockSkewMax: clockSkewMax, recorder)]
         case .rateLimits:
             [RateLimits(recorder)]
         case .singletons:

@@ -11,9 +11,8 @@ struct WrittenValues: Workload {
         var stepsMax = (get: 1, set: 1, remove: 1)
     }
 
-    private static let busyKeys = 0..<12
     /// These keys are written once and rarely read, so only replication and eviction decide whether they survive.
-    private static let idleKeys = 12..<40
+    private static let idleKeys = 1_000..<1_024
     /// The value that a separated instance writes to idle keys. The established cluster's values must win the merge.
     private static let foreignVersion = -1
     /// A write without a response cannot take effect later than this after its start.
@@ -50,7 +49,15 @@ struct WrittenValues: Workload {
     }
 
     static func acrossRegions(_ recorder: Recorder) -> WrittenValues {
-        WrittenValues(name: "regional-values", options: CacheOptions(acrossRegions: .values), freshness: .acrossRegions, recorder)
+        var freshness = Freshness.acrossRegions
+        freshness.durability = .none
+        return WrittenValues(name: "regional-values", options: CacheOptions(acrossRegions: .values), freshness: freshness, recorder)
+    }
+
+    static func strict(_ recorder: Recorder) -> WrittenValues {
+        var freshness = Freshness(.strict)
+        freshness.durability = .onceAcknowledged
+        return WrittenValues(name: "strict-values", options: .strict, freshness: freshness, recorder)
     }
 
     static func sessions(named name: String, _ recorder: Recorder) -> WrittenValues {
@@ -67,6 +74,8 @@ struct WrittenValues: Workload {
         }
     }
 
+    private var keys: KeyWindow { KeyWindow(recorder) }
+
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let store = makeStore(peer)
         var client = Client { await makeCall(store, on: instance) }
@@ -77,7 +86,7 @@ struct WrittenValues: Workload {
             }
         }
         client.readAll = {
-            for key in Self.busyKeys.lowerBound..<Self.idleKeys.upperBound {
+            for key in keys.usedKeys + Self.idleKeys {
                 await get(key, store, on: instance)
             }
         }
@@ -85,7 +94,7 @@ struct WrittenValues: Workload {
     }
 
     private func makeCall(_ store: Store, on instance: Instance) async {
-        let key = recorder.number(in: Self.busyKeys)
+        let key = keys.keyToChange()
         switch recorder.number(in: 0..<20) {
         case 0 where !hasWriter(key):
             await values.change(key, .init("\(name).remove", .write, stepsMax: store.stepsMax.remove), isRemoval: true, on: instance) { _ in
@@ -96,7 +105,7 @@ struct WrittenValues: Workload {
         case 7:
             await get(recorder.number(in: Self.idleKeys), store, on: instance)
         default:
-            await get(key, store, on: instance)
+            await get(keys.keyToRead(), store, on: instance)
         }
     }
 
