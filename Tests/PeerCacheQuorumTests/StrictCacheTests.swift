@@ -47,6 +47,34 @@ import PeerCacheTestTraits
         }
     }
 
+    /// A peer without a quorum runs the loader itself, and does not hear of the removals that the majority confirms meanwhile.
+    @Test func readDoesNotShareALocalLoadFromBeforeARemoval() async throws {
+        let source = Source()
+        source.rows.withLock { $0[1] = "old" }
+        let register = { @Sendable [options] (peer: CachePeer) in
+            peer.cache("strict", key: Int.self, value: String.self, options: options) { key in
+                let row = source.load(key)
+                try await ClusterClock.sleep(for: .seconds(4))
+                return row
+            }
+        }
+        try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
+            let caches = peers.map(register)
+            try await eventually("all peers are voting") { isVoting(peers) }
+            for other in peers.prefix(2) {
+                try peers[2].setLink(to: other, isBlocked: true)
+            }
+            try await eventually("the majority votes alone", seconds: 30) { peers[0].cluster.routing.view?.placed.count == 2 }
+
+            async let first = caches[2].get(1)
+            try await eventually("the first load has read the row") { source.loads.withLock { $0 } == 1 }
+            source.rows.withLock { $0[1] = "new" }
+            try await caches[0].remove(1)
+            #expect(try await caches[2].get(1) == "new")
+            #expect(try await first == "old")
+        }
+    }
+
     @Test(arguments: [3, 4]) func everyPeerReadsWhatAnyPeerWrote(peers: Int) async throws {
         try await withStrictCluster(of: peers) { peers, caches in
             for key in 0..<200 {

@@ -116,11 +116,12 @@ package final class FallbackLoader: Sendable {
             let fence = max(keyFence, tagFence)
             return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: fence), latestKnownStamp: fence, load: load)
         }
-        guard dependencyNode.hasInputs || inputs.activeRecorder != nil else {
+        let isPartOfDerivedValue = dependencyNode.hasInputs || inputs.activeRecorder != nil
+        guard cache.isStrict || isPartOfDerivedValue else {
             return fences.missCheckingTags(makeMiss)
         }
-        // This peer may be cut off from other peers' invalidations. For a derived value or its input, the reader therefore waits for an
-        // older load to end, and then shares a new load with the other readers that have waited.
+        // This peer may be cut off from other peers' invalidations. In a strict cache, and for a derived value or its input, the reader
+        // therefore waits for an older load to end, and then shares a new load with the other readers that have waited.
         let arrival = cluster.makeStamp(above: .zero)
         var miss = makeMiss(.zero)
         miss.retryIfStale = { stamp, _ in stamp < arrival ? makeMiss(arrival) : nil }
