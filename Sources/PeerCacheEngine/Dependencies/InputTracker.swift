@@ -27,6 +27,8 @@ package final class InputTracker: Sendable {
             nil
         case .refused:
             throw EngineError(.overloaded, "Cache \"\(cache.name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
+        case .failed(let error as RemoteLoaderError):
+            throw EngineError(.loadFailed, "The loader of cache \"\(cache.name)\" threw on another peer: \(error)")
         case .failed(let error):
             throw error
         }
