@@ -21,6 +21,7 @@ extension PeerStatus {
             status[keyPath: count] = Self.bounded(self[keyPath: count])
         }
         status.plainConnections = plainConnections.map(Self.bounded)
+        status.unconfirmedRemovals = unconfirmedRemovals.map(Self.bounded)
         status.window = rateWindow
         status.evictions = Self.bounded(evictions)
         status.hitsLostByHalf = hitsLostByHalf.map(Self.bounded)

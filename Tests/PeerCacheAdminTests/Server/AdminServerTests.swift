@@ -284,6 +284,13 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func countsThatThePageAddsUpAreBounded() throws {
+        var status = try #require(ClusterFixture.three.status.reported.first)
+        status.unconfirmedRemovals = .max
+        let count = try #require(status.bounded.unconfirmedRemovals)
+        #expect(!count.multipliedReportingOverflow(by: 1_000).overflow)
+    }
+
     @Test func malformedPeerStatusDoesNotBreakThePage() async throws {
         var status = try #require(ClusterFixture.three.status.reported.first)
         status.window = 0
