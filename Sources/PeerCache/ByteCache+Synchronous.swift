@@ -122,7 +122,7 @@ extension ByteCache {
     /// Returns the cache, or nil if the operation cannot be synchronous. For example, strict and versioned caches always give nil.
     private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
         let untyped = cache
-        guard untyped.descriptor.failure == nil, untyped.votes == nil, !untyped.descriptor.types.isVersioned else { return nil }
+        guard untyped.descriptor.failure == nil, untyped.strictSupport == nil, !untyped.descriptor.types.isVersioned else { return nil }
         guard untyped.cluster.lifecycle.isRunning, untyped.fences.pendingRemovals.isIdle else { return nil }
         guard key.count <= WireLimits.keyBytesMax else { return nil }
         return untyped

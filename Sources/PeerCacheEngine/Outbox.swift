@@ -74,15 +74,15 @@ package struct Outbox: Sendable {
 
     private var changes: [OwnedKey: Pending<Change>] = [:]
     private var clears: [CacheIndex: Pending<Clear>] = [:]
-    /// The keys to send, starting at index `next`. Each key appears there at most once, so `bytesMax` also bounds the queue.
+    /// The keys to send, starting at index `firstUnsentIndex`. Each key appears there at most once, so `bytesMax` also bounds the queue.
     private var queue: [OwnedKey] = []
-    private var next = 0
+    private var firstUnsentIndex = 0
     private let bytesMax: Int
-    private var bytes = 0
+    private var usedBytes = 0
     private var highestStamp = Stamp.zero
 
     /// The estimated bookkeeping bytes for one queued key. They count against the memory limit, in addition to the key's own bytes.
-    private static let overhead = 192
+    private static let bookkeepingBytesPerKey = 192
     /// An empty queue keeps its storage if it has room for at most this many keys.
     private static let idleCapacityMax = 4096
     static let batchMax = 128
@@ -134,8 +134,8 @@ package struct Outbox: Sendable {
         }
         changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), unfinishedWrites: isInProgress ? 1 : 0)
         schedule(key)
-        bytes += key.bytes.count + Self.overhead
-        guard bytes > bytesMax else { return true }
+        usedBytes += key.bytes.count + Self.bookkeepingBytesPerKey
+        guard usedBytes > bytesMax else { return true }
         for cache in Set(changes.keys.map(\.cache)) {
             clear(cache, upTo: highestStamp)
         }
@@ -171,12 +171,12 @@ package struct Outbox: Sendable {
         }
         for (key, pending) in changes where key.cache == cache {
             guard pending.value.stamp <= stamp, !pending.isInFlight else { continue }
-            bytes -= key.bytes.count + Self.overhead
+            usedBytes -= key.bytes.count + Self.bookkeepingBytesPerKey
             changes[key] = nil
             clears[cache]?.waiters += pending.waiters
         }
-        queue = queue[next...].filter { changes[$0] != nil }
-        next = 0
+        queue = queue[firstUnsentIndex...].filter { changes[$0] != nil }
+        firstUnsentIndex = 0
     }
 
     /// Registers a waiter to be called when the key's changes so far are acknowledged. Returns `false` if none is pending.
@@ -205,9 +205,9 @@ package struct Outbox: Sendable {
             batch.clears.append(pending.value)
         }
         guard batch.clears.isEmpty else { return batch }
-        while next < queue.count, batch.changes.count < Self.batchMax {
-            let key = queue[next]
-            next += 1
+        while firstUnsentIndex < queue.count, batch.changes.count < Self.batchMax {
+            let key = queue[firstUnsentIndex]
+            firstUnsentIndex += 1
             changes[key]?.isQueued = false
             guard let pending = changes[key], !pending.isInFlight, pending.unfinishedWrites == 0 else { continue }
             changes[key]?.beginSend()
@@ -219,12 +219,12 @@ package struct Outbox: Sendable {
 
     /// Frees the front of the queue once it is at least as long as the rest, which takes amortized constant time per key.
     private mutating func freeSentKeys() {
-        if next == queue.count {
+        if firstUnsentIndex == queue.count {
             queue.removeAll(keepingCapacity: queue.capacity <= Self.idleCapacityMax)
-            next = 0
-        } else if next >= queue.count - next {
-            queue.removeFirst(next)
-            next = 0
+            firstUnsentIndex = 0
+        } else if firstUnsentIndex >= queue.count - firstUnsentIndex {
+            queue.removeFirst(firstUnsentIndex)
+            firstUnsentIndex = 0
         }
     }
 
@@ -250,7 +250,7 @@ package struct Outbox: Sendable {
             }
             waiters += pending.waiters
             changes[change.key] = nil
-            bytes -= change.key.bytes.count + Self.overhead
+            usedBytes -= change.key.bytes.count + Self.bookkeepingBytesPerKey
         }
         return waiters
     }

@@ -6,7 +6,7 @@
 // - A membership change starts in `PlacementUpdater.swift`, and ``Replicator`` then moves the slots.
 //
 // The engine imports no feature module, although it has branches for strict caches and regions. Features attach through
-// ``Plugin``, ``WriteObserver``, ``BackingStore`` and ``Votes``.
+// ``Plugin``, ``WriteObserver``, ``BackingStore`` and ``StrictCacheSupport``.
 
 @_exported public import PeerCacheNearCache
 @_exported public import PeerCacheRPC

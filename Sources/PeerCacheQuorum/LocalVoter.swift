@@ -12,19 +12,19 @@ struct LocalVoter: Sendable {
 
     /// Answers a quorum read that this peer started itself. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
-        guard votes.contains(key.slot, placement: placement) else { return nil }
+        guard votes.isVoting(on: key.slot, placement: placement) else { return nil }
         let found = withValue ? entries.storedValue(key) : nil
         let state = found.flatMap { VoterState(.value($0), cache) } ?? VoterState(key.withView(localState), found: nil)
-        return votes.contains(key.slot, placement: placement) ? state : nil
+        return votes.isVoting(on: key.slot, placement: placement) ? state : nil
     }
 
     /// Stores a quorum write that this peer started itself. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
-        let wasVoting = votes.contains(key.slot, placement: placement)
+        let wasVoting = votes.isVoting(on: key.slot, placement: placement)
         let result = key.withView { key in
             content.withView { content in store(content, to: key, stamp: stamp) }
         }
-        guard wasVoting, votes.contains(key.slot, placement: placement) else { return nil }
+        guard wasVoting, votes.isVoting(on: key.slot, placement: placement) else { return nil }
         return ResponseStatus(result)
     }
 

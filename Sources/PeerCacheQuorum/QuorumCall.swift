@@ -26,7 +26,7 @@ final class QuorumCall: Sendable {
         var waiter: CheckedContinuation<Outcome, Never>?
         var outcome: Outcome?
         /// The task that fetches a read's value.
-        var fetching: UInt64?
+        var fetchTask: UInt64?
     }
 
     private let localVoter: LocalVoter
@@ -86,15 +86,15 @@ final class QuorumCall: Sendable {
     }
 
     private func finish(_ outcome: Outcome) {
-        let (waiter, fetching) = state.withLock { state -> (CheckedContinuation<Outcome, Never>?, UInt64?) in
+        let (waiter, fetchTask) = state.withLock { state -> (CheckedContinuation<Outcome, Never>?, UInt64?) in
             guard state.outcome == nil else {
                 return (nil, nil)
             }
             state.outcome = outcome
-            return (state.waiter.take(), state.fetching)
+            return (state.waiter.take(), state.fetchTask)
         }
-        if let fetching {
-            cluster.tasks.cancel(fetching)
+        if let fetchTask {
+            cluster.tasks.cancel(fetchTask)
         }
         waiter?.resume(returning: outcome)
     }
@@ -204,13 +204,13 @@ final class QuorumCall: Sendable {
     private func query(_ voter: Int, timeout: TimeSpan = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
-            handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: value != .none))
+            handleReadResponse(from: voter, localVoter.vote(key, placement: placement, withValue: value != .none))
             return
         }
         let until = min(deadline, ClusterClock.monotonicNow + timeout)
-        call(voter, read(value), deadline: until) { [self] response in
+        call(voter, readRequest(for: value), deadline: until) { [self] response in
             guard case .unanswered(.timedOut) = response, until < deadline, isCurrent else {
-                handleReadResponse(voter, VoterState(response, cache))
+                handleReadResponse(from: voter, VoterState(response, cache))
                 return
             }
             queryRemainingVoters()
@@ -241,26 +241,31 @@ final class QuorumCall: Sendable {
     private func fetch(from voter: Int) {
         let other = voters[voter]
         if other == cluster.me {
-            handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: true))
+            handleReadResponse(from: voter, localVoter.vote(key, placement: placement, withValue: true))
             return
         }
         let isFetching = state.withLock { state in
             guard state.outcome == nil else { return true }
             // The task cannot finish before its ID is stored, because its last step takes this lock.
-            state.fetching = cluster.tasks.start { [self] in
-                let response = await cluster.call(other, read(.always), timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
-                handleReadResponse(voter, VoterState(checked(response, of: other), cache))
+            state.fetchTask = cluster.tasks.start { [self] in
+                let response = await cluster.call(
+                    other,
+                    readRequest(for: .always),
+                    timeout: cache.remoteLoadTimeout,
+                    failsIfUnresponsive: true
+                )
+                handleReadResponse(from: voter, VoterState(checked(response, of: other), cache))
             }
-            return state.fetching != nil
+            return state.fetchTask != nil
         }
         if !isFetching {
-            handleReadResponse(voter, nil)
+            handleReadResponse(from: voter, nil)
         }
     }
 
     private func store(_ content: Content, _ stamp: Stamp, at voter: Int) {
         if voters[voter] == cluster.me {
-            handleStoreResponse(voter, stamp, localVoter.vote(content, to: key, stamp: stamp, placement: placement))
+            handleStoreResponse(from: voter, stamp: stamp, status: localVoter.vote(content, to: key, stamp: stamp, placement: placement))
             return
         }
         cluster.counters.add(.copiesSent)
@@ -269,7 +274,7 @@ final class QuorumCall: Sendable {
             store(large: message, stamp, at: voter)
             return
         }
-        call(voter, message, deadline: deadline) { [self] in handleStoreResponse(voter, stamp, $0.status) }
+        call(voter, message, deadline: deadline) { [self] in handleStoreResponse(from: voter, stamp: stamp, status: $0.status) }
     }
 
     /// Sends a large value to a voter. This runs in a task, because the value may have to wait for space on the connection.
@@ -284,14 +289,14 @@ final class QuorumCall: Sendable {
             }
             let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
             let response = await cluster.call(other, message, timeout: timeout, isAbandoned: isDecided)
-            handleStoreResponse(voter, stamp, checked(response, of: other).status)
+            handleStoreResponse(from: voter, stamp: stamp, status: checked(response, of: other).status)
         }
         if started == nil {
-            handleStoreResponse(voter, stamp, nil)
+            handleStoreResponse(from: voter, stamp: stamp, status: nil)
         }
     }
 
-    private func read(_ value: Request.WantedValue) -> Message {
+    private func readRequest(for value: Request.WantedValue) -> Message {
         cache.message(.quorumRead(localVoter.quorumSizes, placement: placement, value: value), key: key.bytes)
     }
 
@@ -332,7 +337,7 @@ final class QuorumCall: Sendable {
     /// Whether the placement is unchanged since the call began. Responses no longer count after a placement change.
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
-    private func handleReadResponse(_ voter: Int, _ voterState: VoterState?) {
+    private func handleReadResponse(from voter: Int, _ voterState: VoterState?) {
         guard isCurrent else {
             finish(.noQuorum(stamp))
             return
@@ -361,7 +366,7 @@ final class QuorumCall: Sendable {
         advance()
     }
 
-    private func handleStoreResponse(_ voter: Int, _ stamp: Stamp, _ status: ResponseStatus?) {
+    private func handleStoreResponse(from voter: Int, stamp: Stamp, status: ResponseStatus?) {
         guard isCurrent else {
             finish(.noQuorum(self.stamp))
             return

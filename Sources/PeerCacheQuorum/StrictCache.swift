@@ -41,7 +41,7 @@ final class StrictCache: Consistency {
             if intent.canLoad(in: cache) {
                 return try await fallbackLoader.loadLocally(key, intent: intent)
             }
-            throw quorum.noQuorum(to: "read")
+            throw quorum.noQuorumError(to: "read")
         }
 
         switch outcome {
@@ -127,7 +127,7 @@ final class StrictCache: Consistency {
     }
 
     /// Always returns `nil`, because only a quorum could prove that an expired value is the newest.
-    func expired(_ key: HashedKey) async -> FoundValue? {
+    func readExpiredValue(_ key: HashedKey) async -> FoundValue? {
         nil
     }
 
@@ -148,7 +148,7 @@ final class StrictCache: Consistency {
 
     func readCached(_ key: HashedKey) async throws -> FoundValue? {
         guard let (outcome, _) = try await quorum.read(key, responsesMin: quorum.sizes.readFrom) else {
-            throw quorum.noQuorum(to: "read")
+            throw quorum.noQuorumError(to: "read")
         }
         guard case .hit(let found) = outcome else { return nil }
         return found

@@ -2,11 +2,11 @@ package import PeerCacheEngine
 
 /// The slots on which this peer votes. Strict caches with the same quorum sizes share one table. The ``VoterDriver`` updates the table, and
 /// requests read it without a lock.
-package final class VoteTable: Votes {
+package final class VoteTable: StrictCacheSupport {
     package let quorumSizes: QuorumSizes
     private let digest = Atomic<UInt64>(0)
     /// One flag per slot, which is 1 if this peer votes on the slot in the placement that has ``digest``.
-    private let slots = SlotBytes(0)
+    private let votingFlags = SlotBytes(0)
 
     init(_ sizes: QuorumSizes) {
         self.quorumSizes = sizes
@@ -14,23 +14,23 @@ package final class VoteTable: Votes {
 
     /// Whether this peer votes on a slot in the given placement. Check this both before and after serving a request. If a new voter has
     /// sealed this peer in between, the vote must not count, because the new voter may never see the request's effect.
-    package func contains(_ slot: Slot, placement: UInt64) -> Bool {
-        digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
+    package func isVoting(on slot: Slot, placement: UInt64) -> Bool {
+        digest.load(ordering: .sequentiallyConsistent) == placement && votingFlags[slot] == 1
     }
 
     /// Publishes the slots on which this peer votes. The order of the steps ensures that no slot appears under the wrong placement.
     /// - Parameter before: The slots that were published last.
     package func replace(_ before: SlotSet, by voting: SlotSet, placement: UInt64) {
         var removed = before
-        var new = voting
+        var added = voting
         removed.subtract(voting)
-        new.subtract(before)
+        added.subtract(before)
         for slot in removed.slots {
-            slots[slot] = 0
+            votingFlags[slot] = 0
         }
         digest.store(placement, ordering: .sequentiallyConsistent)
-        for slot in new.slots {
-            slots[slot] = 1
+        for slot in added.slots {
+            votingFlags[slot] = 1
         }
     }
 

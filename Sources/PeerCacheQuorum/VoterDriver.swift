@@ -53,7 +53,7 @@ package final class VoterDriver: Plugin {
     /// The maximum number of different quorum sizes that one peer supports.
     package static let quorumSizesMax = 8
     /// The maximum number of seals that wait for the machines' queue. Further seals are refused, and their senders retry.
-    static let maxQueuedSeals = 1_024
+    static let queuedSealsMax = 1_024
     private static let busyTickInterval = Duration.milliseconds(10)
 
     package let state: Lock<State>
@@ -213,7 +213,7 @@ package final class VoterDriver: Plugin {
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
         let queuedCount = queuedSeals.add(1, ordering: .relaxed).newValue
-        guard queuedCount <= Self.maxQueuedSeals else {
+        guard queuedCount <= Self.queuedSealsMax else {
             queuedSeals.subtract(1, ordering: .relaxed)
             completion(nil)
             return

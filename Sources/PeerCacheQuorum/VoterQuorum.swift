@@ -2,8 +2,8 @@ internal import PeerCacheEngine
 
 /// Reads and writes a key of a strict cache at a quorum of its voters, and retries while the peers disagree on who the voters are.
 final class VoterQuorum: Sendable {
-    private static let minBackoff = Duration.milliseconds(5)
-    private static let maxBackoff = Duration.milliseconds(100)
+    private static let backoffMin = Duration.milliseconds(5)
+    private static let backoffMax = Duration.milliseconds(100)
 
     private let cluster: Cluster
     private let cache: CacheDescriptor
@@ -34,7 +34,7 @@ final class VoterQuorum: Sendable {
         deadline: MonotonicTime,
         _ attempt: (Routing, [PeerID]) async throws -> Result?
     ) async throws -> Result? {
-        var backoff = Self.minBackoff
+        var backoff = Self.backoffMin
         while true {
             let routing = cluster.routing
             let voters = voters(of: hash, routing)
@@ -47,11 +47,11 @@ final class VoterQuorum: Sendable {
             guard ClusterClock.monotonicNow < deadline else { return nil }
             // Back off to give the peers time to agree on the voters.
             try await ClusterClock.sleep(for: backoff)
-            backoff = min(backoff * 2, Self.maxBackoff)
+            backoff = min(backoff * 2, Self.backoffMax)
         }
     }
 
-    func noQuorum(to operation: String) -> EngineError {
+    func noQuorumError(to operation: String) -> EngineError {
         EngineError(
             .quorumUnavailable,
             "Cache \"\(cache.name)\": too few of the key's \(sizes.copies) voters are reachable for a \(operation) quorum. Nothing was changed."
@@ -123,7 +123,7 @@ final class VoterQuorum: Sendable {
             return stored
         }
         if firstStamp == nil {
-            throw noQuorum(to: "write")
+            throw noQuorumError(to: "write")
         }
         throw EngineError(
             .indeterminate,

@@ -16,7 +16,7 @@ package struct VoterServer: Plugin {
         let placement: UInt64
 
         /// Check this both before and after casting a vote.
-        var isVoting: Bool { votes.contains(Slot(hash: hash), placement: placement) }
+        var isVoting: Bool { votes.isVoting(on: Slot(hash: hash), placement: placement) }
     }
 
     private let voters: VoterDriver
@@ -62,7 +62,7 @@ package struct VoterServer: Plugin {
                 return nil
             }
         }
-        guard let votes = cache?.votes as? VoteTable ?? voters.knownVotes(of: sizes) else {
+        guard let votes = cache?.strictSupport as? VoteTable ?? voters.knownVotes(of: sizes) else {
             reply.send(abstention(under: placement))
             return nil
         }

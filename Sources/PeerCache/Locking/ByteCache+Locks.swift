@@ -55,7 +55,7 @@ extension ByteCache {
     /// In a strict cache, locks the keys while `write` runs, so that the write cannot happen in the middle of a transaction. In other
     /// caches, the key's owner makes the write wait instead.
     package func excludingTransactions<Result>(on keys: [[UInt8]], _ write: () async throws -> Result) async throws -> Result {
-        guard cache.votes != nil else {
+        guard cache.strictSupport != nil else {
             return try await write()
         }
         let locked = try await lockAgainstTransactions(keys)
@@ -104,7 +104,7 @@ extension ByteCache {
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
-        guard untyped.votes == nil else { return false }
+        guard untyped.strictSupport == nil else { return false }
         let hashedKeys = keys.map(untyped.descriptor.key)
         guard await validate(hashedKeys, since: stamp, in: untyped) else { return false }
         // Also check that the placement is unchanged. `validate` skips an owner that has just left, but a replica may have served its keys.

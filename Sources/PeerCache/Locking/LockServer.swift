@@ -19,7 +19,7 @@ struct LockServer: Plugin {
             guard let (request, keys) = accept(message, isForOwner: true, expecting: kind) else { break }
             let deadline = ClusterClock.monotonicNow + min(wait, Self.lockWaitMax)
             let lock = KeyLock(token: token, isReadOnly: isReadOnly, deadline: deadline, connection: message.reply.connection)
-            if request.cache.votes == nil {
+            if request.cache.strictSupport == nil {
                 lockAsOwner(keys, with: lock, wantsValues: wantsValues, for: request)
             } else {
                 lockAsVoter(keys, with: lock, for: request)
@@ -48,7 +48,7 @@ struct LockServer: Plugin {
     ///   changes the cache's kind.
     private func accept(_ message: IncomingMessage, isForOwner: Bool, expecting expectedKind: CacheKind?) -> (CacheRequest, [HashedKey])? {
         guard let request = callers.accept(message, isForOwner: isForOwner) else { return nil }
-        let kind: CacheKind = request.cache.votes == nil ? .primaryBackup : .strict
+        let kind: CacheKind = request.cache.strictSupport == nil ? .primaryBackup : .strict
         if let expectedKind, expectedKind != kind {
             message.reply.reject(.unsupported)
             return nil

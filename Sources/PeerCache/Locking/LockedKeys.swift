@@ -58,7 +58,7 @@ package struct LockedKeys: Sendable {
     /// Whether a lock may have expired early. An owner expires locks early if it has to move keys to another peer (see ``PlacementGate``).
     /// If this is true, the values may be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
-        guard lock.locksKeys, cache.votes == nil else { return false }
+        guard lock.locksKeys, cache.strictSupport == nil else { return false }
         let gate = cache.owner.writes.gate
         let timeout = gate.timeouts.withLock { $0.idle }
         let elapsed = ClusterClock.monotonicNow - startedAt

@@ -44,7 +44,7 @@ extension CachePeer {
             definition.failure = conflict ?? failure
             if definition.failure == nil {
                 definition.loader = loader
-                definition.votes = votes
+                definition.strictSupport = votes
                 attachTierAndRegions(to: &definition, name: name, options: options)
             }
             return engine.makeCache(definition)
@@ -67,7 +67,7 @@ extension CachePeer {
     }
 
     private func attachTierAndRegions(to definition: inout CacheDefinition, name: String, options: CacheOptions) {
-        let isPrimaryBackup = definition.votes == nil
+        let isPrimaryBackup = definition.strictSupport == nil
         if let tier, isPrimaryBackup, options.tier != false {
             let cacheTier = CacheTier(tier, cache: name)
             definition.backingStore = cacheTier

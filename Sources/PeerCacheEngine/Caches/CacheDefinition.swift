@@ -9,7 +9,7 @@ package struct CacheDefinition {
     package var loader: ErasedLoader?
     /// If the registration is invalid, every operation throws this error.
     package var failure: (any Error)?
-    package var votes: (any Votes)?
+    package var strictSupport: (any StrictCacheSupport)?
     package var backingStore: (any BackingStore)?
     package var observers: [any WriteObserver] = []
     /// Whether a write in another region may take up to ``CacheSettings/sourceLag`` to reach this region's data source.

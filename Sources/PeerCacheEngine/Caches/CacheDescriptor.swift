@@ -52,7 +52,7 @@ package final class CacheDescriptor: Sendable {
         self.options = options
         copies = options.copies
         ackedBy = options.ackedBy
-        quorumSizes = definition.votes?.quorumSizes
+        quorumSizes = definition.strictSupport?.quorumSizes
         usesNear = failure == nil && options.effectiveNearFor > .zero
         nearFor = usesNear ? TimeSpan(options.effectiveNearFor).roundedUpToMilliseconds : .zero
         copiesObjects = types.hasObjects && !options.sharesObjects

@@ -69,8 +69,8 @@ package final class CacheEntries: Sendable {
     }
 
     private func makeFoundValue(_ bytes: ByteBuffer, tags: ValueTags, info: EntryInfo) -> FoundValue {
-        let left = timeLeft(info)
-        return FoundValue(bytes: bytes, stamp: info.stamp, ttl: left, source: .own, isExpired: left == .zero, tags: tags)
+        let ttl = timeLeft(info)
+        return FoundValue(bytes: bytes, stamp: info.stamp, ttl: ttl, source: .own, isExpired: ttl == .zero, tags: tags)
     }
 
     /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.

@@ -5,7 +5,7 @@ package protocol Consistency: AnyObject, Sendable {
     /// Returns the key's fresh value from whichever peer stores it, without starting or waiting for a load.
     func readCached(_ key: HashedKey) async throws -> FoundValue?
     /// Returns an expired value from any replica. This is the last resort when the owner is unresponsive and the local load has failed.
-    func expired(_ key: HashedKey) async -> FoundValue?
+    func readExpiredValue(_ key: HashedKey) async -> FoundValue?
     /// Reads many keys at once. A key whose result is `unresolved` has to be read separately.
     /// - Parameter reader: Reads the keys that miss in the local store.
     func readMany(_ keys: KeyList, reader: any KeyReader) async throws -> [BatchResult]

@@ -2,14 +2,14 @@
 /// and overwrites the record of any other key at the same position.
 package struct ReadHistory: Sendable {
     /// The number of records. It must be a power of two.
-    private static let count = 1024
+    private static let recordCount = 1024
 
     // From its lowest bit, a word holds three bits for the source, three bits for the miss reason, and the upper bits of the key's hash.
     private static let fieldMask: UInt64 = 0b111
     private static let missShift: UInt64 = 3
     private static let hashMask: UInt64 = ~0b111_111
 
-    private let words = AtomicWords(count: ReadHistory.count)
+    private let words = AtomicWords(count: ReadHistory.recordCount)
 
     /// Records the source of a read, and the reason if it missed. This costs one atomic store.
     package func record(_ hash: UInt64, _ source: ValueSource, _ miss: WireMiss? = nil) {
@@ -32,7 +32,7 @@ package struct ReadHistory: Sendable {
     }
 
     private func position(of hash: UInt64) -> Int {
-        Int(hash & UInt64(Self.count - 1))
+        Int(hash & UInt64(Self.recordCount - 1))
     }
 
     private func word(of hash: UInt64) -> UInt64? {

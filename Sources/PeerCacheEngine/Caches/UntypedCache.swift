@@ -10,7 +10,7 @@ package final class UntypedCache: Sendable {
     package let cluster: Cluster
     package let descriptor: CacheDescriptor
     /// The slots for which this peer is a voter. This is `nil` unless the cache is strict.
-    package let votes: (any Votes)?
+    package let strictSupport: (any StrictCacheSupport)?
 
     // MARK: Local state
 
@@ -62,7 +62,7 @@ package final class UntypedCache: Sendable {
     var queues: [any WaitQueue] { [keyLoader.loads, fallbackLoader.fallbackLoads, owner.updateQueue] }
 
     init(_ definition: CacheDefinition, services: PeerServices) {
-        votes = definition.votes
+        strictSupport = definition.strictSupport
 
         let localLayer = LocalLayer(definition, services: services)
         cluster = localLayer.cluster

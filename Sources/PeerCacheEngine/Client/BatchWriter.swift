@@ -81,7 +81,7 @@ package final class BatchWriter: Sendable {
     }
 
     /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
-    private static let maxUnacknowledgedBytes = 512 * 1024
+    private static let unacknowledgedBytesMax = 512 * 1024
     /// A replica that takes longer than this to respond counts as slow.
     private static let replicaTimeout = Duration.milliseconds(250)
     /// A request holds fewer bytes of keys and values than this, so that it is not sent in chunks.
@@ -215,7 +215,7 @@ package final class BatchWriter: Sendable {
         var unacknowledgedBytes = 0
         var unwritten: [UnwrittenPair] = []
         for (position, index) in indices.enumerated() {
-            if unacknowledgedBytes > Self.maxUnacknowledgedBytes {
+            if unacknowledgedBytes > Self.unacknowledgedBytesMax {
                 // If a replica is slow, fall back on individual writes, which also wait for their replicas.
                 let haveCaughtUp = await waitForReplicas(replicas)
                 guard haveCaughtUp, !Task.isCancelled else {

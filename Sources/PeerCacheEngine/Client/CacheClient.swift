@@ -65,7 +65,7 @@ package final class CacheClient: KeyReader {
         // The owner has no loader, so it has granted the lease to this peer.
         case .lease(let lease):
             reason = reason ?? lease.miss
-            found = try await leaseHolder.load(key, under: lease, replacing: undecodable)
+            found = try await leaseHolder.load(key, under: lease, rejecting: undecodable)
         }
         statistics.recordRead(key, found?.source ?? .absent, reason)
         if let recorder, found == nil, cache.loader == nil {

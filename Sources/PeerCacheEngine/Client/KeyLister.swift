@@ -12,7 +12,7 @@ package final class KeyLister: Sendable {
     private let cache: CacheDescriptor
     private let store: ByteStore
     private let replicator: Replicator
-    private let votes: (any Votes)?
+    private let strictSupport: (any StrictCacheSupport)?
     private let entries: CacheEntries
     private let consistency: any Consistency
 
@@ -21,7 +21,7 @@ package final class KeyLister: Sendable {
         cache: CacheDescriptor,
         store: ByteStore,
         replicator: Replicator,
-        votes: (any Votes)?,
+        strictSupport: (any StrictCacheSupport)?,
         entries: CacheEntries,
         consistency: any Consistency
     ) {
@@ -29,7 +29,7 @@ package final class KeyLister: Sendable {
         self.cache = cache
         self.store = store
         self.replicator = replicator
-        self.votes = votes
+        self.strictSupport = strictSupport
         self.entries = entries
         self.consistency = consistency
     }
@@ -62,14 +62,14 @@ package final class KeyLister: Sendable {
     /// Lists one page under the given routing, or returns `nil` if too few members responded.
     private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
         var slots = SlotSet()
-        var maxUnresponsive = 0
+        var unresponsiveMax = 0
         if let sizes = cache.quorumSizes {
             // In strict caches no single peer knows all keys of a slot.
             slots = SlotSet(Slot.all)
-            maxUnresponsive = sizes.copies - sizes.readFrom
+            unresponsiveMax = sizes.copies - sizes.readFrom
         }
         let query = WireListing(next: cursor, slots: slots)
-        guard let listings = try await queryMembers(query, routing, deadline, maxUnresponsive: maxUnresponsive) else { return nil }
+        guard let listings = try await queryMembers(query, routing, deadline, unresponsiveMax: unresponsiveMax) else { return nil }
         var page = Page(firstBucket: cursor, secret: cache.secret)
         for listing in listings {
             page.add(listing, votes: 1)
@@ -78,7 +78,7 @@ package final class KeyLister: Sendable {
         if !page.incompleteSlots.isEmpty {
             let query = WireListing(next: cursor, slots: page.incompleteSlots)
             for _ in 0..<Self.passesOverMovingSlots {
-                guard let listings = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
+                guard let listings = try await queryMembers(query, routing, deadline, unresponsiveMax: 0) else { return nil }
                 for listing in listings {
                     page.add(listing, votes: 0)
                 }
@@ -86,15 +86,15 @@ package final class KeyLister: Sendable {
         }
 
         let keys = try await existingKeys(in: page)
-        let isLastPage = page.next >= BucketIndex.count
-        return (keys, isLastPage ? nil : page.next)
+        let isLastPage = page.endBucket >= BucketIndex.count
+        return (keys, isLastPage ? nil : page.endBucket)
     }
 
     /// Returns the listed keys before the page's end, except those that a quorum has removed.
     private func existingKeys(in page: Page) async throws -> [[UInt8]] {
         var keys: [[UInt8]] = []
         var unverified: [HashedKey] = []
-        for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < page.next {
+        for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < page.endBucket {
             // If only a few voters listed the key, they may all have missed its removal. A quorum read checks that the key still exists.
             if let sizes = cache.quorumSizes, tally.votes <= sizes.copies - sizes.ackedBy {
                 unverified.append(HashedKey(bytes: key, hash: tally.hash))
@@ -123,7 +123,7 @@ package final class KeyLister: Sendable {
 
         private let firstBucket: Int
         private let secret: HashSecret
-        private(set) var next = BucketIndex.count
+        private(set) var endBucket = BucketIndex.count
         private(set) var incompleteSlots = SlotSet()
         private(set) var keys: [[UInt8]: Tally] = [:]
 
@@ -136,7 +136,7 @@ package final class KeyLister: Sendable {
         mutating func add(_ listing: WireListing, votes: Int) {
             // Advance by at least one bucket, so that a member that makes no progress cannot cause an endless loop.
             let listingEnd = max(firstBucket + 1, listing.next)
-            next = min(next, listingEnd)
+            endBucket = min(endBucket, listingEnd)
             incompleteSlots.formUnion(listing.slots)
             listing.keys.withUnsafeBytes { [secret] bytes in
                 guard let listed = WireKeys(bytes, countMax: .max) else { return }
@@ -148,12 +148,12 @@ package final class KeyLister: Sendable {
     }
 
     /// Queries all present members, including this peer. A member fails if it does not respond or has a different placement. Returns `nil`
-    /// if more than `maxUnresponsive` members fail.
+    /// if more than `unresponsiveMax` members fail.
     private func queryMembers(
         _ query: WireListing,
         _ routing: Routing,
         _ deadline: Deadline,
-        maxUnresponsive: Int
+        unresponsiveMax: Int
     ) async throws -> [WireListing]? {
         let body = query.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
@@ -170,7 +170,7 @@ package final class KeyLister: Sendable {
 
             let listings = responses.compactMap { $0 }
             let unresponsiveCount = responses.count - listings.count
-            guard !listings.isEmpty, unresponsiveCount <= maxUnresponsive else { return nil }
+            guard !listings.isEmpty, unresponsiveCount <= unresponsiveMax else { return nil }
             return listings
         }
     }
@@ -202,8 +202,8 @@ package final class KeyLister: Sendable {
         let copies = cache.quorumSizes?.copies ?? 1
         let incomplete = Slot.all.filter { slot in
             guard routing.isReplica(slot, copies: copies) else { return false }
-            if let votes {
-                return !votes.contains(slot, placement: placement)
+            if let strictSupport {
+                return !strictSupport.isVoting(on: slot, placement: placement)
             }
             return replicator.availability(of: slot) != .owner
         }

@@ -34,7 +34,7 @@ package final class LeaseHolder: Sendable {
 
     /// Loads a key whose owner has no loader, and sends the result to the owner. The owner stores it and answers the waiting readers.
     /// - Parameter undecodable: The stamp of a value that is of no use to the caller, even if the load fails.
-    package func load(_ key: HashedKey, under lease: LoadLease, replacing undecodable: Stamp?) async throws -> FoundValue? {
+    package func load(_ key: HashedKey, under lease: LoadLease, rejecting undecodable: Stamp?) async throws -> FoundValue? {
         guard let loader = cache.loader else {
             _ = await end(lease, of: key, .abandoned)
             return nil
@@ -75,7 +75,7 @@ package final class LeaseHolder: Sendable {
         switch lease.grantor {
         case .ungranted:
             guard outcome.isFailure, !pendingRemovals.covers(key, of: cache) else { return nil }
-            return await consistency.expired(key)
+            return await consistency.readExpiredValue(key)
         case .local:
             return await reportLocally(outcome, of: lease, key)
         case .remote(let owner):
@@ -128,7 +128,7 @@ package final class LeaseHolder: Sendable {
         case .unanswered:
             post(.abandoned)
             if outcome.isFailure {
-                return await consistency.expired(key)
+                return await consistency.readExpiredValue(key)
             }
         default:
             break

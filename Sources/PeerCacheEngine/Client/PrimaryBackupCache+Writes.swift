@@ -58,7 +58,7 @@ extension PrimaryBackupCache {
         case .notOwner(let placement):
             return .failed(router.refused(under: placement, by: owner, routing), notServingError)
         case .rejected(.tooLate):
-            return .failed(.tooLate, expiredError(for: owner))
+            return .failed(.tooLate, tooLateError(for: owner))
         case .timedOut:
             throw keyOwner.unacknowledgedError
         default:
@@ -114,7 +114,7 @@ extension PrimaryBackupCache {
         return .failed(.unanswered(reason, mayHaveWritten: mayHaveWritten), error)
     }
 
-    private func expiredError(for owner: PeerID) -> EngineError {
+    private func tooLateError(for owner: PeerID) -> EngineError {
         EngineError(
             .peerUnreachable,
             "The key's owner (peer \(owner)) read the request after requestTimeout (\(cluster.requestTimeout)) had passed, or the clocks "

@@ -215,12 +215,12 @@ package final class PrimaryBackupCache: Consistency {
         do {
             return try await fallbackLoader.loadLocally(key, intent: intent)
         } catch {
-            guard let found = await expired(key) else { throw error }
+            guard let found = await readExpiredValue(key) else { throw error }
             return .found(found)
         }
     }
 
-    package func expired(_ key: HashedKey) async -> FoundValue? {
+    package func readExpiredValue(_ key: HashedKey) async -> FoundValue? {
         guard cache.staleWindow > .zero else { return nil }
         let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
         guard let found else { return nil }

@@ -11,14 +11,14 @@ package final class WriteJournal: Sendable {
 
         /// Returns `false` if the owner is already being polled, or if too many polls are running.
         mutating func beginPoll(of owner: PeerID) -> Bool {
-            guard polling.count < WriteJournal.maxConcurrentPolls, !polling.contains(owner) else { return false }
+            guard polling.count < WriteJournal.concurrentPollsMax, !polling.contains(owner) else { return false }
             polling.insert(owner)
             lastPolled = owner
             return true
         }
     }
 
-    private static let maxConcurrentPolls = 8
+    private static let concurrentPollsMax = 8
     /// The journal's memory limit, unless the peer is configured with a lower one.
     private static let defaultBytesMax = 4 * 1024 * 1024
 

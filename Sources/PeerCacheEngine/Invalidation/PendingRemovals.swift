@@ -20,12 +20,12 @@ package final class PendingRemovals: Sendable {
         }
 
         /// The number of bytes that the item counts against the memory limit.
-        fileprivate var cost: Int {
+        fileprivate var byteCount: Int {
             switch self {
             case .key(let key), .older(let key, _):
-                key.bytes.count + PendingRemovals.itemCost
+                key.bytes.count + PendingRemovals.bytesPerItem
             case .tags, .cache:
-                PendingRemovals.itemCost
+                PendingRemovals.bytesPerItem
             }
         }
     }
@@ -41,12 +41,12 @@ package final class PendingRemovals: Sendable {
         /// The pending items. Each time an item is enqueued, it gets a new sequence number. If the number changes during a retry, the item
         /// was enqueued again and needs another attempt.
         var items: [Item: UInt64] = [:]
-        /// The retry queue. Items are popped from the end of `next`, which is refilled from `queued`. Both may contain completed items.
-        var next: [Item] = []
-        var queued: [Item] = []
+        /// The retry queue. Items are popped from the end of `queueFront`, which is refilled from `queueBack`. Both may contain completed items.
+        var queueFront: [Item] = []
+        var queueBack: [Item] = []
         /// The pending tags of each cache. Each tag has the sequence number of its latest invalidation.
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
-        var running = 0
+        var runningCount = 0
         var bytes = 0
         /// The sequence number at which a write last did not fit in the journal, or lost its replay.
         var lastOverflowNumber: UInt64 = 0
@@ -55,25 +55,25 @@ package final class PendingRemovals: Sendable {
             // Do not queue a pending item twice. It is either in the queue, or will return there after its current attempt.
             let previousNumber = items.updateValue(number, forKey: item)
             guard previousNumber == nil else { return }
-            queued.append(item)
-            bytes += item.cost
+            queueBack.append(item)
+            bytes += item.byteCount
         }
 
         mutating func insert(_ tag: HashedTag, in cache: CacheIndex, number: UInt64) {
             let previousNumber = tags[cache, default: [:]].updateValue(number, forKey: tag)
             if previousNumber == nil {
-                bytes += PendingRemovals.tagCost
+                bytes += PendingRemovals.bytesPerTag
             }
         }
 
         mutating func remove(_ item: Item) {
             guard items.removeValue(forKey: item) != nil else { return }
-            bytes -= item.cost
+            bytes -= item.byteCount
         }
 
         mutating func removeTags(in cache: CacheIndex) {
             guard let removed = tags.removeValue(forKey: cache) else { return }
-            bytes -= removed.count * PendingRemovals.tagCost
+            bytes -= removed.count * PendingRemovals.bytesPerTag
         }
 
         /// Replaces all items with one removal of each affected cache.
@@ -81,8 +81,8 @@ package final class PendingRemovals: Sendable {
             let caches = Set(items.keys.map(\.cache))  // The order does not matter.
             items = [:]
             tags = [:]
-            next = []
-            queued = []
+            queueFront = []
+            queueBack = []
             bytes = 0
             for cache in caches {
                 insert(.cache(cache), number: number)
@@ -91,30 +91,30 @@ package final class PendingRemovals: Sendable {
 
         /// Removes completed and repeated items from the retry queue if they make up more than half of it.
         mutating func compactQueue() {
-            guard next.count + queued.count > 2 * items.count else { return }
+            guard queueFront.count + queueBack.count > 2 * items.count else { return }
             var seen: Set<Item> = []
             var remaining: [Item] = []
-            for item in Array(next.reversed()) + queued where items[item] != nil {
+            for item in Array(queueFront.reversed()) + queueBack where items[item] != nil {
                 guard seen.insert(item).inserted else { continue }
                 remaining.append(item)
             }
-            next = []
-            queued = remaining
+            queueFront = []
+            queueBack = remaining
         }
     }
 
     private let state = Lock(State())
-    private let count = Atomic(0)
+    private let itemCount = Atomic(0)
     private let lastSequenceNumber = Atomic<UInt64>(0)
     /// The memory limit for pending items. If it is exceeded, the affected caches are cleared instead.
     private let bytesMax: Int
 
     /// The most retries that run at once.
-    private static let runningMax = 64
+    private static let runningRetriesMax = 64
     /// The estimated bookkeeping bytes of a pending item, which count against the memory limit.
-    private static let itemCost = 192
+    private static let bytesPerItem = 192
     /// The bytes that a pending tag counts against the memory limit.
-    private static let tagCost = 48
+    private static let bytesPerTag = 48
     /// The most tags that one retry sends.
     private static let tagsPerRetry = 4096
     private static let drainPollInterval = Duration.milliseconds(20)
@@ -132,7 +132,7 @@ package final class PendingRemovals: Sendable {
     }
 
     /// Whether no removal is pending. This costs one atomic load.
-    package var isIdle: Bool { count.load(ordering: .relaxed) == 0 }
+    package var isIdle: Bool { itemCount.load(ordering: .relaxed) == 0 }
 
     /// The number of pending keys, tags and caches.
     package var pendingCount: Int {
@@ -144,7 +144,7 @@ package final class PendingRemovals: Sendable {
     }
 
     /// The length of the retry queue, including completed items. Tests check that it stays bounded.
-    var queueLength: Int { state.withLock { $0.next.count + $0.queued.count } }
+    var queueLength: Int { state.withLock { $0.queueFront.count + $0.queueBack.count } }
 
     /// Returns whether the key's invalidation is pending. If it is, values from other peers may be stale.
     package func covers(_ key: HashedKey, of cache: CacheDescriptor) -> Bool {
@@ -278,14 +278,14 @@ package final class PendingRemovals: Sendable {
         state.withLock { state in
             body(&state)
             state.compactQueue()
-            count.store(state.items.count, ordering: .relaxed)
+            itemCount.store(state.items.count, ordering: .relaxed)
         }
     }
 
     /// Starts retrying the pending removals. Called every 100 ms.
     package func tick() {
         // Limit the iterations. A removal that fails immediately goes straight back into the queue, so the queue might never empty.
-        for _ in 0..<Self.runningMax {
+        for _ in 0..<Self.runningRetriesMax {
             guard let retry = beginRetry() else { return }
             let task = cluster.tasks.start { await self.runRetries(startingWith: retry) }
             if task == nil {
@@ -301,8 +301,8 @@ package final class PendingRemovals: Sendable {
         while true {
             let isConfirmed = await remove(retry.item)
             endRetry(retry, isConfirmed: isConfirmed)
-            guard isConfirmed, let next = beginRetry() else { return }
-            retry = next
+            guard isConfirmed, let nextRetry = beginRetry() else { return }
+            retry = nextRetry
         }
     }
 
@@ -312,14 +312,14 @@ package final class PendingRemovals: Sendable {
             return nil
         }
         return state.withLock { state in
-            guard state.running < Self.runningMax else { return nil }
-            if state.next.isEmpty {
-                state.next = state.queued.reversed()
-                state.queued = []
+            guard state.runningCount < Self.runningRetriesMax else { return nil }
+            if state.queueFront.isEmpty {
+                state.queueFront = state.queueBack.reversed()
+                state.queueBack = []
             }
-            while let item = state.next.popLast() {
+            while let item = state.queueFront.popLast() {
                 guard let number = state.items[item] else { continue }
-                state.running += 1
+                state.runningCount += 1
                 return Retry(item: item, number: number)
             }
             return nil
@@ -329,14 +329,14 @@ package final class PendingRemovals: Sendable {
     private func endRetry(_ retry: Retry, isConfirmed: Bool) {
         let item = retry.item
         change { state in
-            state.running -= 1
+            state.runningCount -= 1
             guard let latestNumber = state.items[item] else { return }
             if case .tags(let cache) = item, state.tags[cache] != nil {
-                state.queued.append(item)
+                state.queueBack.append(item)
             } else if isConfirmed, latestNumber == retry.number {
                 state.remove(item)
             } else {
-                state.queued.append(item)
+                state.queueBack.append(item)
             }
         }
     }
@@ -348,7 +348,7 @@ package final class PendingRemovals: Sendable {
         change { state in
             for (tag, number) in batch where state.tags[cache.index]?[tag] == number {
                 state.tags[cache.index]?[tag] = nil
-                state.bytes -= Self.tagCost
+                state.bytes -= Self.bytesPerTag
             }
             if state.tags[cache.index]?.isEmpty == true {
                 state.tags[cache.index] = nil

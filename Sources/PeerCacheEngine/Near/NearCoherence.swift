@@ -17,7 +17,7 @@ package final class NearCoherence: Sendable {
     private static let repairedKeysMax = 1024
 
     /// The state that an owner keeps for each reading peer.
-    private final class Receiver: Sendable {
+    private final class ReaderState: Sendable {
         let peer: PeerID
         /// The bit that represents this reader in the sharer directory. If there are more than 64 readers, some readers share a bit and
         /// receive each other's invalidations.
@@ -55,12 +55,12 @@ package final class NearCoherence: Sendable {
     }
 
     private struct Readers {
-        var byPeer: [PeerID: Receiver] = [:]
-        var count: UInt64 = 0
+        var byPeer: [PeerID: ReaderState] = [:]
+        var addedCount: UInt64 = 0
     }
 
     package let near: NearStore
-    private let directory: ConnectionDirectory
+    private let connections: ConnectionDirectory
     private let table: RoutingTable
     private let clock: ClusterClock
     private let counters: StripedCounters<PeerCounter>
@@ -73,7 +73,7 @@ package final class NearCoherence: Sendable {
 
     init(near: NearStore, cluster: Cluster, bytesMax: Int) {
         self.near = near
-        directory = cluster.directory
+        connections = cluster.directory
         table = cluster.table
         clock = cluster.clock
         counters = cluster.counters
@@ -87,18 +87,18 @@ package final class NearCoherence: Sendable {
     /// value or recheck its stamp. Otherwise, the peer could miss the invalidation for a concurrent write.
     /// - Returns: The invalidation sequence number for the response.
     func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: TimeSpan) -> UInt64 {
-        let receiver = receiver(peer)
+        let reader = readerState(of: peer)
         let now = ClusterClock.coarseNow
         let until = now + max(nearFor, Self.renewableFor) + Self.transitTime
         let displaced = shard(hash).directory.withLock { sharers in
-            sharers.recordSharers(hash, clock: stamp.clock, with: receiver.bit, until: until, now: now)
+            sharers.recordSharers(hash, clock: stamp.clock, with: reader.bit, until: until, now: now)
         }
         if let displaced {
             counters.add(.sharersDisplaced)
             // The directory dropped another key to make room. That key's readers would miss future writes, so invalidate their entries now.
             invalidate(displaced)
         }
-        return receiver.number.load(ordering: .relaxed)
+        return reader.number.load(ordering: .relaxed)
     }
 
     /// Protects a key that is being read from being displaced in the sharer directory. Its readers do not register again.
@@ -154,25 +154,25 @@ package final class NearCoherence: Sendable {
     }
 
     /// Invalidates one reader's entry for a key, unless the clock reading in the entry's stamp is later than `clock`.
-    func invalidate(_ hash: UInt64, through clock: ClockReading, at reader: PeerID) {
+    func invalidate(_ hash: UInt64, through clock: ClockReading, at peer: PeerID) {
         let stamp = Stamp(clock: clock, origin: .max)
-        if reader == table.routing.me {
+        if peer == table.routing.me {
             near.invalidate(hash: hash, upTo: stamp)
         } else {
-            send(receiver(reader), .key(hash: hash, below: stamp))
+            send(readerState(of: peer), .key(hash: hash, below: stamp))
         }
     }
 
     /// Returns what a reader needs in order to verify that it has missed no change.
     /// - Parameter position: The position in the reader's ``NearRenewal``.
-    func confirmation(for reader: PeerID, after position: UInt64) -> NearConfirmation {
+    func confirmation(for peer: PeerID, after position: UInt64) -> NearConfirmation {
         invalidateRepairedSlots()
-        let receiver = receiver(reader)
-        let number = receiver.number.load(ordering: .relaxed)
+        let reader = readerState(of: peer)
+        let number = reader.number.load(ordering: .relaxed)
         return bulkInvalidations.withLock { log in
             // A position beyond the end comes from an earlier process with this peer's ID.
             let validPosition = position > log.position ? 0 : position
-            return log.confirmation(after: max(validPosition, receiver.firstPosition), number: number)
+            return log.confirmation(after: max(validPosition, reader.firstPosition), number: number)
         }
     }
 
@@ -185,41 +185,41 @@ package final class NearCoherence: Sendable {
     }
 
     private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
-        let receivers = readers.withLock { readers in
+        let recipients = readers.withLock { readers in
             readers.byPeer.values.filter { ($0.bit & sharers) != 0 }
         }
-        for receiver in receivers {
-            send(receiver, subject)
+        for reader in recipients {
+            send(reader, subject)
         }
     }
 
-    private func send(_ receiver: Receiver, _ subject: WireInvalidation.Subject) {
+    private func send(_ reader: ReaderState, _ subject: WireInvalidation.Subject) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
-        let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
-            frames.append(WireInvalidation(subject, number: receiver.nextNumber()))
+        let isSent = connections.connection(to: reader.peer)?.post { _, frames in
+            frames.append(WireInvalidation(subject, number: reader.nextNumber()))
         }
         if isSent == true {
             counters.add(.invalidationsSent)
         } else {
-            receiver.skip()
+            reader.skip()
         }
     }
 
-    private func receiver(_ peer: PeerID) -> Receiver {
-        readers.withLock { receivers in
-            if let receiver = receivers.byPeer[peer] {
-                return receiver
+    private func readerState(of peer: PeerID) -> ReaderState {
+        readers.withLock { readers in
+            if let reader = readers.byPeer[peer] {
+                return reader
             }
-            receivers.count &+= 1
-            // Start numbering at the current clock reading. The numbers then exceed those of any earlier `Receiver` for this peer.
-            let receiver = Receiver(
+            readers.addedCount &+= 1
+            // Start numbering at the current clock reading. The numbers then exceed those of any earlier `ReaderState` for this peer.
+            let reader = ReaderState(
                 peer,
-                bit: 1 << (receivers.count % 64),
+                bit: 1 << (readers.addedCount % 64),
                 number: clock.reading().rawValue,
                 firstPosition: bulkInvalidations.withLock { $0.position }
             )
-            receivers.byPeer[peer] = receiver
-            return receiver
+            readers.byPeer[peer] = reader
+            return reader
         }
     }
 
@@ -244,13 +244,13 @@ package final class NearCoherence: Sendable {
         counters.add(.invalidationsReceived)
         switch invalidation.subject {
         case .everything:
-            invalidateEntries(owner)
+            invalidateEntries(from: owner)
         case .key(let hash, let stamp):
             // Do not use a stamp that is too far in the future. The near cache would reject new entries until the clock reached that stamp.
             if clock.accepts(stamp) {
                 near.invalidate(hash: hash, upTo: stamp)
             } else {
-                invalidateEntries(owner)
+                invalidateEntries(from: owner)
             }
         }
         // Record the number last, because a renewal relies on all recorded invalidations having been applied.
@@ -262,11 +262,11 @@ package final class NearCoherence: Sendable {
 
     private func foundGap(of owner: PeerID) {
         counters.add(.invalidationGaps)
-        invalidateEntries(owner)
+        invalidateEntries(from: owner)
     }
 
     /// Invalidates all local near-cache entries for the slots of an owner, because they may be stale.
-    private func invalidateEntries(_ owner: PeerID) {
+    private func invalidateEntries(from owner: PeerID) {
         let placement = table.routing.placement
         near.markPossiblyStale(Slot.all.filter { placement.owner(of: $0) == owner })
     }
@@ -275,10 +275,10 @@ package final class NearCoherence: Sendable {
 
     /// Handles a broken connection, on which invalidations may have been lost in either direction.
     package func closed(to peer: PeerID) {
-        if let receiver = readers.withLock({ $0.byPeer[peer] }) {
-            receiver.skip()
+        if let reader = readers.withLock({ $0.byPeer[peer] }) {
+            reader.skip()
         }
-        invalidateEntries(peer)
+        invalidateEntries(from: peer)
     }
 
     /// Tells each connected reader that has missed an invalidation to drop all entries from this peer. Called every 100 ms.
@@ -286,20 +286,20 @@ package final class NearCoherence: Sendable {
         invalidateRepairedSlots()
         let view = table.routing.view
         func isGone(_ peer: PeerID) -> Bool {
-            view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil
+            view?.member(peer)?.status.isPresent != true && connections.connection(to: peer) == nil
         }
-        let lagging = readers.withLock { receivers in
-            let lagging = receivers.byPeer.values.filter { receiver in
-                receiver.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: receiver.peer) != nil
+        let lagging = readers.withLock { readers in
+            let lagging = readers.byPeer.values.filter { reader in
+                reader.hasMissedInvalidation.load(ordering: .relaxed) && connections.connection(to: reader.peer) != nil
             }
-            for peer in receivers.byPeer.keys where isGone(peer) {
-                receivers.byPeer[peer] = nil
+            for peer in readers.byPeer.keys where isGone(peer) {
+                readers.byPeer[peer] = nil
             }
             return lagging
         }
-        for receiver in lagging {
-            receiver.hasMissedInvalidation.store(false, ordering: .relaxed)
-            send(receiver, .everything)
+        for reader in lagging {
+            reader.hasMissedInvalidation.store(false, ordering: .relaxed)
+            send(reader, .everything)
         }
         receivedSequences.withLock { sequences in
             for owner in sequences.keys where isGone(owner) {

@@ -6,7 +6,7 @@
 /// asked.
 final class NearSampler: Sendable {
     /// The maximum number of samples of each kind per tick.
-    private static let waitingMax = 64
+    private static let samplesPerTickMax = 64
     private static let keyBytesMax = 2 * WireLimits.keyBytesMax
 
     struct Sample: Sendable {
@@ -68,13 +68,13 @@ final class NearSampler: Sendable {
         guard isChecked || needsKeys.load(ordering: .relaxed) else { return }
         _ = state.withLockIfAvailable { state in
             let bytesWithKey = state.keys.count + WireKeys.lengthBytes + key.count
-            if state.keyCount < Self.waitingMax, bytesWithKey <= Self.keyBytesMax {
+            if state.keyCount < Self.samplesPerTickMax, bytesWithKey <= Self.keyBytesMax {
                 WireKeys.append(key, to: &state.keys)
                 state.keyCount += 1
             } else {
                 needsKeys.store(false, ordering: .relaxed)
             }
-            guard isChecked, state.checks.count < Self.waitingMax else { return }
+            guard isChecked, state.checks.count < Self.samplesPerTickMax else { return }
             state.checks.append(Sample(key: Array(key), clock: clock, hitClock: clusterClock.reading()))
         }
     }

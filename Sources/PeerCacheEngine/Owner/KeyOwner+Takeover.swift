@@ -3,7 +3,7 @@
 /// Waiting for the slot would be too slow. A busy cache reads from all slots within seconds, so reads would wait for most of the transfer.
 extension KeyOwner {
     /// Limits concurrent forwarded reads. This bounds the memory for their responses, and leaves room for the slot transfer's requests.
-    static let maxForwardedReads = 256
+    static let forwardedReadsMax = 256
 
     private static let forwardedReadTimeout = RequestTimeout(.milliseconds(250))
 
@@ -22,7 +22,7 @@ extension KeyOwner {
         }
 
         let forwardedCount = replicator.forwardedReads.add(1, ordering: .relaxed).newValue
-        guard forwardedCount <= Self.maxForwardedReads else {
+        guard forwardedCount <= Self.forwardedReadsMax else {
             complete(nil)
             return
         }

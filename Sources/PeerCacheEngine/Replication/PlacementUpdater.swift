@@ -75,7 +75,7 @@ package final class PlacementUpdater: Sendable {
 
     private func publish(_ routing: Routing, isNew: Bool, isForVoters: Bool = true) {
         let isChange = isNew && !cluster.isObserver
-        let effects = isChange ? replicator.decide(input(routing)) : []
+        let effects = isChange ? replicator.decide(placementInput(for: routing)) : []
         // Voting under the old placement must stop before the new one becomes visible.
         if isChange, isForVoters {
             plugins.send(.willChangePlacement(routing))
@@ -94,14 +94,14 @@ package final class PlacementUpdater: Sendable {
         pendingRemovals.tick()
     }
 
-    private func input(_ routing: Routing) -> ReplicaMachine.Input {
+    private func placementInput(for routing: Routing) -> ReplicaMachine.Input {
         let caches = caches.all
         var copies = Set(caches.filter { $0.descriptor.quorumSizes == nil }.map(\.descriptor.options.copies))
         if copies.isEmpty {
             copies = [Self.defaultCopies]
         }
-        let voters = caches.compactMap { $0.descriptor.quorumSizes?.copies }.max() ?? 0
-        return .placement(routing.placement, present: routing.reachableMembers, copies: copies.sorted(), voters: voters)
+        let voterCount = caches.compactMap { $0.descriptor.quorumSizes?.copies }.max() ?? 0
+        return .placement(routing.placement, present: routing.reachableMembers, copies: copies.sorted(), voters: voterCount)
     }
 
     /// Marks local data as stale after this peer was declared dead, because other peers have owned its slots in the meantime.

@@ -177,11 +177,11 @@ extension Replicator {
     /// - Returns: `nil` if `body` skipped a slot for which this peer is a voter. The comparison must then be repeated. Other skipped slots
     ///   are repaired by transfers, but transfers do not include strict caches.
     func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
-        let votes = caches.all.compactMap(\.votes)
+        let strictSupports = caches.all.compactMap(\.strictSupport)
         let digest = cluster.routing.digest
         var hasSkippedVote = false
         let result = body { slot in
-            let isVoting = votes.contains { $0.contains(slot, placement: digest) }
+            let isVoting = strictSupports.contains { $0.isVoting(on: slot, placement: digest) }
             let isComparable = self.state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) }
             if isVoting, !isComparable {
                 hasSkippedVote = true

@@ -2,10 +2,10 @@
 package final class SlotBytes: @unchecked Sendable {  // unchecked: the pointer never changes, and the bytes are atomic
     private let bytes: UnsafeMutablePointer<Atomic<UInt8>>
 
-    package init(_ first: UInt8) {
+    package init(_ initialValue: UInt8) {
         bytes = .allocate(capacity: Slot.count)
         for index in 0..<Slot.count {
-            (bytes + index).initialize(to: Atomic(first))
+            (bytes + index).initialize(to: Atomic(initialValue))
         }
     }
 

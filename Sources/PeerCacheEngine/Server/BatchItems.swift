@@ -7,7 +7,7 @@ struct BatchItems: Sendable {
     private let withTags: Bool
     private var bytes: [UInt8] = []
     /// The lowest invalidation sequence number among the items. Zero forbids near-caching, so one zero forbids it for all items.
-    private var near: UInt64?
+    private var lowestNearNumber: UInt64?
 
     var isEmpty: Bool { bytes.isEmpty }
 
@@ -29,16 +29,16 @@ struct BatchItems: Sendable {
 
     /// Appends the result of a load.
     /// - Parameters:
-    ///   - near: The invalidation sequence number, or `nil` if the caller does not use its near cache.
+    ///   - nearNumber: The invalidation sequence number, or `nil` if the caller does not use its near cache.
     ///   - hasLoader: Whether this peer has a loader. If not, a miss is reported as unloaded, so that the caller can try its own loader.
-    mutating func append(_ result: LoadResult, _ index: Int, near: UInt64?, hasLoader: Bool) {
-        if let near {
-            recordNearNumber(near: near)
+    mutating func append(_ result: LoadResult, _ index: Int, nearNumber: UInt64?, hasLoader: Bool) {
+        if let nearNumber {
+            recordNearNumber(nearNumber)
         }
         switch result {
         case .value(let loaded):
             var metadata: WireItem.NearCacheMetadata?
-            if near != nil {
+            if nearNumber != nil {
                 let tags = withTags ? loaded.tags : .empty
                 metadata = WireItem.NearCacheMetadata(stamp: loaded.stamp, ttl: loaded.ttl, tags: tags)
             }
@@ -54,11 +54,11 @@ struct BatchItems: Sendable {
         }
     }
 
-    mutating func recordNearNumber(near number: UInt64) {
-        near = min(near ?? .max, number)
+    mutating func recordNearNumber(_ number: UInt64) {
+        lowestNearNumber = min(lowestNearNumber ?? .max, number)
     }
 
     func send(_ reply: Reply) {
-        bytes.withUnsafeBytes { reply.send(borrowed: $0, nearNumber: near ?? 0) }
+        bytes.withUnsafeBytes { reply.send(borrowed: $0, nearNumber: lowestNearNumber ?? 0) }
     }
 }

@@ -43,21 +43,21 @@ package final class CacheResponder: Sendable {
     ) -> Bool {
         let reply = request.reply
         var isAnswered = false
-        var largeBytes = 0
+        var largeByteCount = 0
         var refreshStamp: Stamp?
         let reader = usesNear ? reply.connection.peer : nil
         let now = cluster.clock.tick()
         _ = sharing.visitForReader(request.view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: true) {
             info,
             content,
-            near in
+            nearNumber in
             guard isStillValid() else { return }
             isAnswered = true
             if refreshes, keyLoader.isRefreshDue(request.hash, info) {
                 refreshStamp = info.stamp
             }
             guard content.byteCount == info.valueBytes + info.tagBytes else {
-                largeBytes = info.valueBytes
+                largeByteCount = info.valueBytes
                 return
             }
             content.withUnsafeBytes { bytes in
@@ -67,20 +67,20 @@ package final class CacheResponder: Sendable {
                     tags: tags,
                     stamp: info.stamp,
                     ttl: entries.timeLeft(info),
-                    nearNumber: near
+                    nearNumber: nearNumber
                 )
             }
         }
         if let refreshStamp {
             keyLoader.refresh(request.key, above: refreshStamp)
         }
-        guard largeBytes > 0 else { return isAnswered }
+        guard largeByteCount > 0 else { return isAnswered }
         if onlyIfSmall {
             return false
         }
         respondWithLargeValue(
             request.key,
-            byteCount: largeBytes,
+            byteCount: largeByteCount,
             reply,
             usesNear: usesNear,
             orExpired: orExpired,
@@ -118,8 +118,8 @@ package final class CacheResponder: Sendable {
                     sendLateMiss(of: key, status: missStatus, to: reply)
                     return
                 }
-                let near = usesNear ? sharing.share(key, found.stamp, with: reply.connection.peer) : 0
-                reply.send(.value(found, nearNumber: near, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
+                let nearNumber = usesNear ? sharing.share(key, found.stamp, with: reply.connection.peer) : 0
+                reply.send(.value(found, nearNumber: nearNumber, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
             }
             let task = cluster.tasks.start(respond)
             if task == nil {

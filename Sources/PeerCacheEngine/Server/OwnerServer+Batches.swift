@@ -35,10 +35,10 @@ extension OwnerServer {
                 let isStored = sharing.visitForReader(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
                     info,
                     content,
-                    near in
+                    nearNumber in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
                     if usesNear {
-                        items.recordNearNumber(near: near)
+                        items.recordNearNumber(nearNumber)
                     }
                     if keyLoader.isRefreshDue(key.hash, info) {
                         refreshStamp = info.stamp
@@ -105,8 +105,8 @@ extension OwnerServer {
                     // Skip a key that has moved to another owner, so that the caller retries it there.
                     guard cluster.routing.isOwned(key.hash) else { return }
                     let result = try await loadForBatch(key, for: reply, callers: callers)
-                    let near = usesNear ? sharing.share(result, key, with: reply.connection.peer) : nil
-                    items.withLock { $0.append(result, missing[position].index, near: near, hasLoader: cache.loader != nil) }
+                    let nearNumber = usesNear ? sharing.share(result, key, with: reply.connection.peer) : nil
+                    items.withLock { $0.append(result, missing[position].index, nearNumber: nearNumber, hasLoader: cache.loader != nil) }
                 }
             } catch {
                 guard error.coded?.kind == .overloaded else {

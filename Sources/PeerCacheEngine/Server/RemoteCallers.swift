@@ -9,7 +9,7 @@ package final class RemoteCallers: Sendable {
     private static let waitersPerPeerMax = 65_536
 
     /// The maximum number of requests per connection that are offloaded to a task because they take long to compute.
-    private static let maxOffloadedPerPeer = 256
+    private static let offloadedPerPeerMax = 256
 
     private struct Load {
         let loader: KeyLoader
@@ -36,8 +36,8 @@ package final class RemoteCallers: Sendable {
 
     /// The outstanding work of one connection.
     private struct Caller {
-        var taskCount = 0
-        var offloadedCount = 0
+        var waitingTaskCount = 0
+        var offloadedTaskCount = 0
         var waiterCount = 0
         var leases: [LeaseID: Lease] = [:]
         /// The loads that the caller is waiting for, indexed by request ID and then by ticket. A request gets a new ticket each time it
@@ -48,11 +48,11 @@ package final class RemoteCallers: Sendable {
         mutating func addTask(_ kind: TaskKind) -> Bool {
             switch kind {
             case .waiting:
-                guard taskCount < RemoteCallers.tasksPerPeerMax else { return false }
-                taskCount += 1
+                guard waitingTaskCount < RemoteCallers.tasksPerPeerMax else { return false }
+                waitingTaskCount += 1
             case .offloaded:
-                guard offloadedCount < RemoteCallers.maxOffloadedPerPeer else { return false }
-                offloadedCount += 1
+                guard offloadedTaskCount < RemoteCallers.offloadedPerPeerMax else { return false }
+                offloadedTaskCount += 1
             }
             return true
         }
@@ -60,9 +60,9 @@ package final class RemoteCallers: Sendable {
         mutating func removeTask(_ kind: TaskKind) {
             switch kind {
             case .waiting:
-                taskCount -= 1
+                waitingTaskCount -= 1
             case .offloaded:
-                offloadedCount -= 1
+                offloadedTaskCount -= 1
             }
         }
 
@@ -86,8 +86,8 @@ package final class RemoteCallers: Sendable {
     /// The work of each connection. The key is the connection object, because connection IDs are reused when the peer's ID changes.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
     /// Admits one warning for each cache that is unknown or incompatible. The topic is a hash of the cache's name.
-    private let warningLog = LogThrottle<UInt64>(topicsMax: RemoteCallers.maxWarnedCaches)
-    private static let maxWarnedCaches = 64
+    private let warningLog = LogThrottle<UInt64>(topicsMax: RemoteCallers.warnedCachesMax)
+    private static let warnedCachesMax = 64
 
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -251,7 +251,7 @@ package final class RemoteCallers: Sendable {
 
     // MARK: Limits and rejections
 
-    /// Logs a warning once per cache name, for up to ``maxWarnedCaches`` names. Such warnings are expected while a deploy adds a cache.
+    /// Logs a warning once per cache name, for up to ``warnedCachesMax`` names. Such warnings are expected while a deploy adds a cache.
     private func warn(of request: IncomingMessage, _ message: Logger.Message) {
         let connection = request.reply.connection
         guard warningLog.admits(publicHash(request.cache)) else { return }

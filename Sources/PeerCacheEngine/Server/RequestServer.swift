@@ -112,7 +112,7 @@ final class RequestServer: MessageHandler {
         case .reload(let stamp, let callerCanLoad):
             cache.loadServer.serveReload(request, replacing: stamp, intent: callerCanLoad ? .getOrLoad : .get)
         case _ where cache.descriptor.isStrict:
-            cache.votes?.serve(request)
+            cache.strictSupport?.serve(request)
         case .get(let loader, _, let usesNear):
             owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
         case .getMany(let usesNear):

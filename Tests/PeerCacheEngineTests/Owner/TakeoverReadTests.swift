@@ -107,7 +107,7 @@ import PeerCacheTestTraits
     @Test func readsBeyondTheLimitWaitForTheirSlots() async throws {
         try await duringTakeover { old, newcomer, keys in
             try await Self.rows(old).expect(keys[0], Self.value)
-            let others = newcomer.engine.replicator.forwardedReads.exchange(KeyOwner.maxForwardedReads, ordering: .relaxed)
+            let others = newcomer.engine.replicator.forwardedReads.exchange(KeyOwner.forwardedReadsMax, ordering: .relaxed)
             #expect(others == 0)
             try await Self.rows(old).expect(keys[19], Self.value)
             #expect(newcomer.engine.replicator.isServing(hash(keys[19], newcomer)))

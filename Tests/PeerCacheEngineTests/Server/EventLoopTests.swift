@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
             // The first request may already have left the queue to wait for the lock. To be sure that the queue overflows, send two more
             // requests than the queue holds.
-            for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
+            for _ in 0..<VoterDriver.queuedSealsMax + 2 {
                 peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .distantFuture) {
                     if $0 == nil {
                         done()

@@ -29,8 +29,12 @@ struct ClientLayer {
             keyOwner: owner.owner
         )
 
-        if let votes = definition.votes {
-            consistency = votes.makeConsistency(for: local.components, keyLoader: loader.keyLoader, fallbackLoader: loader.fallbackLoader)
+        if let strictSupport = definition.strictSupport {
+            consistency = strictSupport.makeConsistency(
+                for: local.components,
+                keyLoader: loader.keyLoader,
+                fallbackLoader: loader.fallbackLoader
+            )
         } else {
             consistency = primaryBackup
         }

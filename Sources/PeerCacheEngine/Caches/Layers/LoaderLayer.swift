@@ -43,7 +43,7 @@ struct LoaderLayer {
             sourceLoader: sourceLoader
         )
 
-        let strictResolver = definition.votes?.makeResolver(for: local.components, sourceLoader: sourceLoader)
+        let strictResolver = definition.strictSupport?.makeResolver(for: local.components, sourceLoader: sourceLoader)
         resolver = strictResolver ?? primaryResolver
         keyLoader = KeyLoader(
             cluster: local.cluster,

@@ -35,7 +35,7 @@ struct MaintenanceLayer {
             cache: local.descriptor,
             store: services.store,
             replicator: services.replicator,
-            votes: definition.votes,
+            strictSupport: definition.strictSupport,
             entries: local.entries,
             consistency: client.consistency
         )

@@ -1,8 +1,8 @@
 /// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.
-package protocol Votes: AnyObject, Sendable {
+package protocol StrictCacheSupport: AnyObject, Sendable {
     var quorumSizes: QuorumSizes { get }
     /// Returns whether this peer is one of the slot's voters in the given placement.
-    func contains(_ slot: Slot, placement: UInt64) -> Bool
+    func isVoting(on slot: Slot, placement: UInt64) -> Bool
     /// Creates the component that takes the place of a cache's ``PrimaryBackupResolver``.
     func makeResolver(for local: LocalComponents, sourceLoader: SourceLoader) -> any MissResolver
     /// Creates the component that takes the place of a cache's ``PrimaryBackupCache``.
@@ -11,7 +11,7 @@ package protocol Votes: AnyObject, Sendable {
     func serve(_ request: CacheRequest)
 }
 
-/// The lowest components of a cache, on which ``Votes`` builds the components of a strict cache.
+/// The lowest components of a cache, on which ``StrictCacheSupport`` builds the components of a strict cache.
 package struct LocalComponents: Sendable {
     package let cluster: Cluster
     package let cache: CacheDescriptor
