@@ -42,11 +42,3 @@ package struct ErasedLoader: Sendable {
         self.load = load
     }
 }
-
-/// The part of a ``LoadBatcher`` that does not depend on the cache's types.
-package protocol KeyBatcher: AnyObject, Sendable {
-    /// Whether the key belongs to a batch whose loader is running.
-    func isLoading(_ key: [UInt8]) -> Bool
-    /// The number of keys in the largest batch whose loader is running.
-    var largestRunningBatch: Int { get }
-}

@@ -54,8 +54,3 @@ extension FoundValue {
     /// value means that the owner's load is slow or has failed.
     package var isReplaceable: Bool { source != .fallback && ttl != .zero }
 }
-
-/// The underlying error of a load that was rejected because of overload. Reads that fail with this error count as `loadsRefused`.
-struct TooManyLoads: Error, CustomStringConvertible {
-    var description: String { "Too many loaders are running (`limits.loadsMax`), or too many callers are waiting for one load." }
-}
