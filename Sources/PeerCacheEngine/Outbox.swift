@@ -79,12 +79,14 @@ package struct Outbox: Sendable {
     private var firstUnsentIndex = 0
     private let bytesMax: Int
     private var usedBytes = 0
+    /// The highest stamp of any key that was queued. After an overflow, a clear up to this stamp covers all dropped keys.
     private var highestStamp = Stamp.zero
 
     /// The estimated bookkeeping bytes for one queued key. They count against the memory limit, in addition to the key's own bytes.
     private static let bookkeepingBytesPerKey = 192
     /// An empty queue keeps its storage if it has room for at most this many keys.
     private static let idleCapacityMax = 4096
+    /// The most keys in one batch.
     static let batchMax = 128
 
     /// - Parameter bytesMax: The memory limit for queued keys. If it is exceeded, the outbox drops the keys and queues a clear of their
@@ -146,6 +148,7 @@ package struct Outbox: Sendable {
     package mutating func stored(_ key: OwnedKey) {
         guard let pending = changes[key], pending.unfinishedWrites > 0 else { return }
         changes[key]?.unfinishedWrites -= 1
+        // `pending` is a copy from before the decrement, so a count of one means that this was the last unfinished write.
         if pending.unfinishedWrites == 1, !pending.isInFlight {
             schedule(key)
         }
@@ -181,6 +184,7 @@ package struct Outbox: Sendable {
 
     /// Registers a waiter to be called when the key's changes so far are acknowledged. Returns `false` if none is pending.
     package mutating func wait(for key: OwnedKey, _ waiter: @escaping Waiter) -> Bool {
+        // A pending clear of the cache may have replaced the key's change.
         guard changes[key] != nil else {
             return wait(for: key.cache, waiter)
         }
@@ -209,6 +213,7 @@ package struct Outbox: Sendable {
             let key = queue[firstUnsentIndex]
             firstUnsentIndex += 1
             changes[key]?.isQueued = false
+            // A key that is skipped here is queued again when its send or its last write ends.
             guard let pending = changes[key], !pending.isInFlight, pending.unfinishedWrites == 0 else { continue }
             changes[key]?.beginSend()
             batch.changes.append(pending.value)

@@ -14,12 +14,21 @@ struct LocalVoter: Sendable {
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
         guard votes.isVoting(on: key.slot, placement: placement) else { return nil }
         let found = withValue ? entries.storedValue(key) : nil
-        let state = found.flatMap { VoterState(.value($0), cache) } ?? VoterState(key.withView(localState), found: nil)
-        return votes.isVoting(on: key.slot, placement: placement) ? state : nil
+        let state: VoterState?
+        if let found {
+            state = VoterState(.value(found), cache)
+        } else {
+            state = VoterState(key.withView(localState), found: nil)
+        }
+
+        // Check again, because a new voter may have sealed this peer during the read.
+        guard votes.isVoting(on: key.slot, placement: placement) else { return nil }
+        return state
     }
 
     /// Stores a quorum write that this peer started itself. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
+        // The write is stored in any case, but counts only if this peer votes on the slot both before and after it.
         let wasVoting = votes.isVoting(on: key.slot, placement: placement)
         let result = key.withView { key in
             content.withView { content in store(content, to: key, stamp: stamp) }

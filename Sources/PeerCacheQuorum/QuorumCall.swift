@@ -22,8 +22,10 @@ final class QuorumCall: Sendable {
 
     private struct State {
         var work: Work
+        /// The values that a read has received, by the index of their voter.
         var values: [Int: FoundValue] = [:]
         var waiter: CheckedContinuation<Outcome, Never>?
+        /// The call's result. Only the first one counts.
         var outcome: Outcome?
         /// The task that fetches a read's value.
         var fetchTask: UInt64?
@@ -60,6 +62,7 @@ final class QuorumCall: Sendable {
                     }
                     return state.outcome
                 }
+                // The task was cancelled before the continuation could be stored, so `finish` has not resumed it.
                 if let outcome {
                     continuation.resume(returning: outcome)
                     return
@@ -102,10 +105,12 @@ final class QuorumCall: Sendable {
     // MARK: Steps
 
     /// The next action. It is chosen under the lock, and performed after the lock is released.
+    /// Voters are identified by their index in `voters`.
     private enum Action {
         case query([Int])
         case fetchValue(Int)
         case store(Stamp, Content, to: [Int])
+        /// The state has changed, so the next action can be chosen immediately.
         case again
         case finish(Outcome)
         case wait
@@ -202,6 +207,7 @@ final class QuorumCall: Sendable {
     /// Requests a voter's state for the key. After a timeout, the request is repeated, because this voter may be needed for the quorum.
     /// - Parameter timeout: The timeout doubles with each retry, because a busy voter's response times keep growing.
     private func query(_ voter: Int, timeout: TimeSpan = hedgeDelay) {
+        // Only the first voter is asked for the value. If that value is large or outdated, the read fetches one separately.
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
             handleReadResponse(from: voter, localVoter.vote(key, placement: placement, withValue: value != .none))
@@ -245,6 +251,7 @@ final class QuorumCall: Sendable {
             return
         }
         let isFetching = state.withLock { state in
+            // A call that has ended needs no value, and has no failure to report.
             guard state.outcome == nil else { return true }
             // The task cannot finish before its ID is stored, because its last step takes this lock.
             state.fetchTask = cluster.tasks.start { [self] in
@@ -377,6 +384,7 @@ final class QuorumCall: Sendable {
                 switch status {
                 case .ok, .superseded:
                     read.acked(voter, stamp)
+                // A voter that drops the repair still has a watermark that rejects older stamps, but a watermark has no source version.
                 case .discarded where !cache.types.isVersioned:
                     read.acked(voter, stamp)
                 default:

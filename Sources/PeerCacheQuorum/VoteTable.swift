@@ -60,7 +60,7 @@ package final class VoteTable: StrictCacheSupport {
             nearCache: local.nearCache,
             votes: self
         )
-        return VoterQuorum(cluster: local.cluster, cache: local.cache, localVoter: localVoter, statistics: local.statistics)
+        return VoterQuorum(localVoter: localVoter, statistics: local.statistics)
     }
 
     /// Serves the requests that need no quorum. These load a key after a quorum miss, or fetch a value too large for a transfer batch.

@@ -106,6 +106,7 @@ package final class VoterDriver: Plugin {
         }
     }
 
+    /// Returns the vote table for the given quorum sizes. It looks again first, because another thread may have added the table.
     private func add(_ sizes: QuorumSizes, to state: inout State) -> VoteTable? {
         if let known = knownVotes(of: sizes) {
             return known
@@ -272,6 +273,7 @@ package final class VoterDriver: Plugin {
     private func step(_ input: VoterMachine.Input, voterAt index: Int, in state: inout State) -> [VoterMachine.Effect] {
         var effects: [VoterMachine.Effect] = []
         state.voters[index].machine.handle(input, now: cluster.clock.now(), into: &effects)
+        // Voting under the new placement begins only when the machine produces a `.votes` effect.
         if case .placement = input {
             state.voters[index].stopVoting()
         }

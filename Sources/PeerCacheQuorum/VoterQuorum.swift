@@ -1,22 +1,17 @@
 internal import PeerCacheEngine
 
 /// Reads and writes a key of a strict cache at a quorum of its voters, and retries while the peers disagree on who the voters are.
-final class VoterQuorum: Sendable {
+///
+/// It has no state of its own, so the ``StrictCache`` and the ``StrictResolver`` each hold a copy.
+struct VoterQuorum: Sendable {
     private static let backoffMin = Duration.milliseconds(5)
     private static let backoffMax = Duration.milliseconds(100)
 
-    private let cluster: Cluster
-    private let cache: CacheDescriptor
-    private let localVoter: LocalVoter
-    private let statistics: CacheStatistics
+    let localVoter: LocalVoter
+    let statistics: CacheStatistics
 
-    init(cluster: Cluster, cache: CacheDescriptor, localVoter: LocalVoter, statistics: CacheStatistics) {
-        self.cluster = cluster
-        self.cache = cache
-        self.localVoter = localVoter
-        self.statistics = statistics
-    }
-
+    private var cluster: Cluster { localVoter.cluster }
+    private var cache: CacheDescriptor { localVoter.cache }
     var sizes: QuorumSizes { localVoter.quorumSizes }
 
     /// Returns the key's voters. If this peer is one of them, it comes first.
@@ -122,6 +117,7 @@ final class VoterQuorum: Sendable {
         if let stored {
             return stored
         }
+        // A write is sent only after it has a stamp, so without one it has certainly had no effect.
         if firstStamp == nil {
             throw noQuorumError(to: "write")
         }

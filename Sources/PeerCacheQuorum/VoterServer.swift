@@ -62,7 +62,8 @@ package struct VoterServer: Plugin {
                 return nil
             }
         }
-        guard let votes = cache?.strictSupport as? VoteTable ?? voters.knownVotes(of: sizes) else {
+        let registeredVotes = cache?.strictSupport as? VoteTable
+        guard let votes = registeredVotes ?? voters.knownVotes(of: sizes) else {
             reply.send(abstention(under: placement))
             return nil
         }

@@ -33,6 +33,11 @@ package struct TimeToLive: Hashable, Comparable, Sendable {
     /// The time to live, capped at ``TimeSpan/max``.
     @inlinable package var span: TimeSpan { .milliseconds(Int64(clamping: milliseconds)) }
 
+    /// Adds two times to live, and saturates on overflow.
+    @inlinable package static func + (left: TimeToLive, right: TimeToLive) -> TimeToLive {
+        TimeToLive(milliseconds: left.milliseconds.saturatingSum(right.milliseconds))
+    }
+
     /// Returns what is left after the whole milliseconds of `elapsed` have passed, which is zero if the time to live has ended.
     @inlinable package static func - (ttl: TimeToLive, elapsed: TimeSpan) -> TimeToLive {
         TimeToLive(milliseconds: ttl.milliseconds.saturatingSum(signed: -elapsed.milliseconds))

@@ -17,6 +17,7 @@ package final class Auditor: Sendable {
         let stamp: Stamp
         /// The result of the latest load.
         var source: AuditedEntry
+        /// The digest of the placement under which the entry was first checked.
         let placement: UInt64
         /// The time of the next load.
         var dueAt: WallTime

@@ -68,6 +68,7 @@ package final class SourceComparer: Sendable {
         let stored = store.cachedKeys(of: cache.index, hashes: cursor...lastHash).map(cache.key)
         let owned = stored.filter { routing.isOwned($0.hash) }.sorted { $0.hash < $1.hash }
         let keys = Array(owned.prefix(count))
+        // If some keys were left out, the next call continues after the last key that is returned.
         if owned.count > count {
             lastHash = UInt32(keys[count - 1].hash >> 32)
         }
@@ -81,8 +82,9 @@ package final class SourceComparer: Sendable {
     package func readSource(_ key: HashedKey) async throws -> AuditedEntry? {
         guard let loader = cache.loader else { return nil }
         let stamp = cluster.makeStamp(above: .zero)
+        // A `LoadResult` cannot carry an audited entry, so the load leaves it here. Only the load's errors are taken from its result.
         let source = Lock<AuditedEntry?>(nil)
-        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, placement: stamp.clock.rawValue)
+        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, scope: .audit(stamp.clock))
         let miss = SingleFlight.Miss(key: loadKey, lease: stamp, latestKnownStamp: .zero) { [cluster, name = cache.name] _ in
             do {
                 let result = try await LoadContext(depth: 1).run {

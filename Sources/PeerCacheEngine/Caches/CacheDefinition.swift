@@ -9,6 +9,7 @@ package struct CacheDefinition {
     package var loader: ErasedLoader?
     /// If the registration is invalid, every operation throws this error.
     package var failure: (any Error)?
+    /// This is `nil` unless the cache is strict.
     package var strictSupport: (any StrictCacheSupport)?
     package var backingStore: (any BackingStore)?
     package var observers: [any WriteObserver] = []

@@ -58,6 +58,7 @@ package final class CacheDescriptor: Sendable {
         copiesObjects = types.hasObjects && !options.sharesObjects
         staleWindow = options.staleWindow
         jitter = Jitter(options.ttlJitter)
+        // The extra second lets the owner report that the load has timed out before the request itself does.
         remoteLoadTimeout = RequestTimeout(max(requestTimeout, options.loadTimeout + .seconds(1)))
         hasBackingStore = definition.backingStore != nil
         hasLaggingSource = definition.hasLaggingSource

@@ -52,6 +52,7 @@ package final class CacheEntries: Sendable {
         var largeByteCount = 0
         _ = key.withView { key in
             visitStored(key, upTo: WireLimits.chunkBytes, orExpired: orExpired, withTags: true) { info, content in
+                // The store withholds a value that exceeds the limit. Such a value is copied separately below.
                 guard content.byteCount == info.tagBytes + info.valueBytes else {
                     largeByteCount = info.valueBytes
                     return
@@ -169,7 +170,7 @@ package final class CacheEntries: Sendable {
     package func ttl(of found: FoundValue) -> Duration? {
         let age = TimeToLive(roundingDown: cluster.age(of: found.stamp))
         guard let remaining = found.ttl else { return nil }
-        return TimeToLive(milliseconds: remaining.milliseconds &+ age.milliseconds).duration
+        return (remaining + age).duration
     }
 
     /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
@@ -207,7 +208,7 @@ package final class CacheEntries: Sendable {
     /// Gives a value that was just stored the TTL of its entry, which ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)`` may have
     /// shortened. Otherwise, near-cache entries and derived values would outlive the entry.
     package func adoptStoredTTL(_ loaded: inout FoundValue, of key: HashedKey) {
-        guard cache.hasLaggingSource, loaded.isStored else { return }
+        guard cache.hasLaggingSource, loaded.isCacheable else { return }
         if let info = key.withView(storedInfo), info.stamp == loaded.stamp {
             loaded.ttl = timeLeft(info)
         } else {

@@ -72,7 +72,9 @@ package final class CacheRegistry: Sendable {
 
     /// The queues of the caches in use, plus those of replaced caches that still have running loads or waiting callers.
     package var queuesInUse: [any WaitQueue] {
-        state.withLock { state in state.all.flatMap(\.queues) + state.released.flatMap(\.queues) }
+        // Build the list outside the lock, because that allocates for each cache, and every request takes the lock.
+        let (current, released) = state.withLock { ($0.all, $0.released) }
+        return current.flatMap(\.queues) + released.flatMap(\.queues)
     }
 
     /// The update queues among ``queuesInUse`` that belong to primary-backup caches.
@@ -114,6 +116,7 @@ package final class CacheRegistry: Sendable {
     package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
             if let existing = state.byName[name] {
+                // Swift compares strings by canonical equivalence, but peers compare the bytes of a name.
                 guard existing.descriptor.nameBytes.elementsEqual(name.utf8) else {
                     let message =
                         "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
@@ -131,6 +134,7 @@ package final class CacheRegistry: Sendable {
             }
 
             let cache = make(nil)
+            // Safety options that an earlier registration has enabled stay enabled.
             if let replaced = state.byName.updateValue(cache, forKey: name) {
                 cache.descriptor.enableOptions(
                     keysAreSecret: replaced.descriptor.keysAreSecret,

@@ -1,6 +1,8 @@
 /// The strategy that local callers use to read and write keys. ``PrimaryBackupCache`` contacts the key's owner, and ``StrictCache``
 /// contacts a quorum of the key's voters. An option that changes how keys are read or written belongs behind this protocol.
 package protocol Consistency: AnyObject, Sendable {
+    /// Reads a key, and loads it on a miss if the intent allows that.
+    /// - Parameter intent: Decides who loads the key. The result may be its undecodable value, which ``FencedReader`` then replaces.
     func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome
     /// Returns the key's fresh value from whichever peer stores it, without starting or waiting for a load.
     func readCached(_ key: HashedKey) async throws -> FoundValue?

@@ -9,7 +9,7 @@
 package final class UntypedCache: Sendable {
     package let cluster: Cluster
     package let descriptor: CacheDescriptor
-    /// The slots for which this peer is a voter. This is `nil` unless the cache is strict.
+    /// The quorum protocol's part of the cache. This is `nil` unless the cache is strict.
     package let strictSupport: (any StrictCacheSupport)?
 
     // MARK: Local state

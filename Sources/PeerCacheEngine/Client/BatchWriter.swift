@@ -156,6 +156,7 @@ package final class BatchWriter: Sendable {
 
     // MARK: Batches
 
+    /// Whether writes can be batched. A batch waits for neither replicas nor the backing store, and its removals carry no source version.
     private var supportsBatches: Bool {
         let waitsForReplicas = cache.isStrict || cache.options.ackedBy != 1
         return !waitsForReplicas && !cache.hasBackingStore && !cache.types.isVersioned

@@ -10,6 +10,7 @@ extension CacheClient {
             } else {
                 try await consistency.readMany(keys, reader: self)
             }
+        // This process may have invalidated these keys, and only an individual read can check that.
         for index in fenced {
             results[index] = .unresolved
         }

@@ -9,6 +9,7 @@ extension CacheClient {
         do {
             var deadline = try await preconditions.prepare(key)
             let key = self.cache.key(key)
+            // Complete a pending invalidation first. Otherwise, the update could start from the invalidated value.
             if pendingRemovals.covers(key, of: cache) {
                 deadline = min(deadline, cluster.makeDeadline().time)
                 _ = try await Deadline.limit(to: deadline) { try await remove(key) }

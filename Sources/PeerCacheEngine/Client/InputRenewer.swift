@@ -17,6 +17,7 @@ package final class InputRenewer: Sendable {
     /// Returns the value that a build should use for an input. That is `found`, unless a reload is needed and succeeds in time.
     func renewedInput(_ found: FoundValue, of key: HashedKey, for recorder: InputRecorder) async -> FoundValue {
         guard cache.loader != nil, let renewal = recorder.renewal, renewal.applies(to: found) else { return found }
+        // Race the reload against the build's timeout.
         let hasEnded = await withTaskGroup(of: Bool.self, returning: Bool.self) { group in
             group.addTask {
                 let outcome = await self.reloadAtOwner(key, replacing: found.stamp, intent: .get)
@@ -67,6 +68,8 @@ package final class InputRenewer: Sendable {
         return renewed.stamp > found.stamp ? renewed : found
     }
 
+    /// Has the key's owner reload the value that has this stamp.
+    /// - Parameter intent: Decides only who loads the key.
     private func reloadAtOwner(_ key: HashedKey, replacing stamp: Stamp, intent: ReadIntent) async -> ReloadOutcome {
         guard let peer = cluster.routing.owner(key.hash) else { return .unconfirmed }
         if peer == cluster.me {

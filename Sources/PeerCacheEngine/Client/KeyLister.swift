@@ -123,7 +123,9 @@ package final class KeyLister: Sendable {
 
         private let firstBucket: Int
         private let secret: HashSecret
+        /// The first bucket that not every member has listed.
         private(set) var endBucket = BucketIndex.count
+        /// The slots for which some member may not have listed all keys, because they are being transferred.
         private(set) var incompleteSlots = SlotSet()
         private(set) var keys: [[UInt8]: Tally] = [:]
 

@@ -24,6 +24,7 @@ package struct KeyRouter {
         var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit)
         var event = CallerOperation.Event.started
         let deadline = cluster.makeDeadline(at: operation.deadline)
+        // The placement of the last attempt. A wait ends early if the placement differs from it.
         var digest: UInt64 = 0
         var lastError: (any Error)?
         while true {
@@ -49,6 +50,7 @@ package struct KeyRouter {
                 event = .waited(wasSignalled: wasSignalled)
                 try Task.checkCancellation()
             case .fail:
+                // If the key has no owner now, that explains the failure better than the error of an earlier owner.
                 let ownerError = owner == nil ? nil : lastError
                 let error = ownerError ?? noOwnerError
                 throw operation.isAmbiguous ? Self.indeterminate(error) : error

@@ -39,19 +39,10 @@ package final class LeaseHolder: Sendable {
             _ = await end(lease, of: key, .abandoned)
             return nil
         }
-        let loaderResult = Lock<ErasedLoader.Result?>(nil)
         do {
-            // Put the lease number in the `LoadKey`, so that no other caller shares this load.
-            let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, placement: lease.number)
-            let found = try await fallbackLoader.loadShared(key, by: loader, loadKey, replacing: lease.old) { result in
-                loaderResult.withLock { $0 = result }
-            }
-            if let result = loaderResult.withLock({ $0 }) {
-                _ = await end(lease, of: key, .loaded(result))
-            } else {
-                _ = await end(lease, of: key, .abandoned)
-            }
-            return found
+            let load = try await fallbackLoader.load(key, by: loader, under: lease)
+            _ = await end(lease, of: key, load.outcome)
+            return load.found
         } catch {
             // If the loader did not run to completion, report the lease as abandoned, so that the next caller loads the key.
             let outcome: LoadLease.Outcome = keyLoader.loads.isShuttingDown ? .abandoned : LoadLease.Outcome(error)
@@ -74,6 +65,8 @@ package final class LeaseHolder: Sendable {
     private func report(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
         switch lease.grantor {
         case .ungranted:
+            // No owner waits for this outcome, so the only work left is to find a stale value after a failure. While the key's invalidation
+            // is pending, the replicas may still have the invalidated value, which must not be served.
             guard outcome.isFailure, !pendingRemovals.covers(key, of: cache) else { return nil }
             return await consistency.readExpiredValue(key)
         case .local:
@@ -90,12 +83,10 @@ package final class LeaseHolder: Sendable {
         }
         let known = lease.old?.stamp ?? .zero
         return await withCheckedContinuation { continuation in
-            let isDelivered = keyLoader.loads.deliver(outcome, by: lease.number) { result in
-                let stale = result.hasFailed ? self.keyLoader.staleValue(key, known: known) : nil
-                continuation.resume(returning: stale)
-            }
-            if !isDelivered {
-                let stale = outcome.isFailure ? keyLoader.staleValue(key, known: known) : nil
+            keyLoader.loads.deliver(outcome, by: lease.number) { result in
+                // If the load no longer waited for this lease, it has no result, and only this caller's own outcome counts.
+                let hasFailed = result?.hasFailed ?? outcome.isFailure
+                let stale = hasFailed ? self.keyLoader.staleValue(key, known: known) : nil
                 continuation.resume(returning: stale)
             }
         }

@@ -17,6 +17,7 @@ extension PrimaryBackupCache {
             } else {
                 attempt = try await update(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, decide)
             }
+            // After losing a conflict, take the update lock, so that other callers cannot keep winning.
             if case .failed(.conflict, _) = attempt {
                 wantsLock = true
             }

@@ -97,6 +97,7 @@ extension PrimaryBackupCache {
             failure = callError
         }
 
+        // A stopped peer cannot retry.
         guard !cluster.tasks.isStopped else {
             guard mayHaveWritten else {
                 throw EngineError(.shuttingDown, "The peer has stopped.")

@@ -1,6 +1,7 @@
 /// Describes a read of one key: who loads the key on a miss, and which stored values the caller cannot use.
 ///
 /// The ``CacheClient`` creates it for a local caller, and a server creates it from a request. It then travels down to the ``KeyLoader``.
+/// Every layer uses `loadedBy`. Each stamp concerns only the components that its comment names.
 package struct ReadIntent: Sendable {
     package enum Loader: Sendable {
         /// The cache's loader, if it has one.
@@ -13,9 +14,10 @@ package struct ReadIntent: Sendable {
     package static var getOrLoad: ReadIntent { ReadIntent(loadedBy: .caller) }
 
     package let loadedBy: Loader
-    /// The stamp of a value that the caller could not decode. If the key still has that value, a load replaces it.
+    /// The stamp of a value that the caller could not decode. If the key still has that value, ``FencedReader`` has it replaced.
     let undecodable: Stamp?
-    /// The latest stamp that the caller knows for the key. In a strict cache, a quorum has reported it.
+    /// The latest stamp that the caller knows for the key. In a strict cache, a quorum has reported it. The ``KeyLoader``
+    /// does not share a load that began before it.
     package private(set) var known = Stamp.zero
 
     package init(loadedBy: Loader, undecodable: Stamp? = nil) {

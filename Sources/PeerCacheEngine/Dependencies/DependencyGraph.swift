@@ -8,6 +8,7 @@ package final class DependencyGraph: Sendable {
     package final class Node: Sendable {
         fileprivate let isInput = Atomic(false)
         fileprivate let isDependent = Atomic(false)
+        /// Whether this process has changed the cache.
         fileprivate let hasChanged = Atomic(false)
         let removals = Lock(DerivedRemovalQueue())
         let supersededKeys = SupersededKeys()

@@ -52,6 +52,7 @@ package final class InputRecorder: Sendable {
     private let state = Lock(State())
     let inputNames: [String]
     package let renewal: InputRenewal?
+    /// Whether a load without recorded reads is assumed to have lost its context.
     private let expectsReads: Bool
 
     /// The most keys in one call of a dependent cache's batch loader. Each value gets the tags of the whole call, and this number leaves
@@ -208,6 +209,7 @@ package final class InputRecorder: Sendable {
         if let old, result.value != nil {
             inputs.insert(old.tags.tags)
         }
+        // The inputs are not fully known, so the value must not be stored.
         if inputs.unfinishedReads > 0 {
             inputs.tags = [.anyInput]
             inputs.ttl = .zero

@@ -20,7 +20,9 @@ package struct InputRenewal: Sendable {
     package let reason: Reason
     private let key: HashedKey
     private let tracker: InputTracker
+    /// Whether old inputs are reloaded even if they have not expired yet.
     private let reloadsFreshInputs: Bool
+    /// The start of the build. Inputs with a later stamp are new enough.
     private let start: Stamp
     private let deadline: MonotonicTime
 
@@ -68,10 +70,10 @@ package struct InputRenewal: Sendable {
 
     /// Whether the build should wait for a reload of an input that it has read.
     func applies(to input: FoundValue) -> Bool {
-        guard let left = input.ttl, input.stamp < start else { return false }
+        guard let timeLeft = input.ttl, input.stamp < start else { return false }
         // The remaining inputs have two thirds of their TTL left. They are old enough at the next refresh, and then expire together.
         let age = start.time - input.stamp.time
-        let isOld = left == .zero || (reloadsFreshInputs && age > left.span / 2)
+        let isOld = timeLeft == .zero || (reloadsFreshInputs && age > timeLeft.span / 2)
         return isOld && mayWait
     }
 }

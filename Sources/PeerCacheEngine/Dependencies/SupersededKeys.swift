@@ -18,7 +18,7 @@ final class SupersededKeys: Sendable {
 
     /// Adds or removes a key, depending on the result of its build.
     func update(_ key: HashedKey, after result: LoadResult) {
-        guard case .value(let built) = result, !built.isStored, built.ttl == .zero else {
+        guard case .value(let built) = result, !built.isCacheable, built.ttl == .zero else {
             remove(key)
             return
         }

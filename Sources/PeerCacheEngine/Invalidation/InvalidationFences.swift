@@ -92,5 +92,6 @@ package final class InvalidationFences: Sendable {
 package struct InvalidationFence {
     /// A value for this key is stale if its stamp is lower than this stamp.
     fileprivate let keyStamp: Stamp
+    /// Whether a removal of any of the cache's tags was pending.
     fileprivate let hasPendingTags: Bool
 }

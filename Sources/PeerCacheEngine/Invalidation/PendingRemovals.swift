@@ -46,7 +46,9 @@ package final class PendingRemovals: Sendable {
         var queueBack: [Item] = []
         /// The pending tags of each cache. Each tag has the sequence number of its latest invalidation.
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
+        /// The number of retries that are in progress.
         var runningCount = 0
+        /// The bytes that the pending items and tags count against the memory limit.
         var bytes = 0
         /// The sequence number at which a write last did not fit in the journal, or lost its replay.
         var lastOverflowNumber: UInt64 = 0
@@ -104,6 +106,7 @@ package final class PendingRemovals: Sendable {
     }
 
     private let state = Lock(State())
+    /// A copy of the number of pending items, so that ``isIdle`` needs no lock.
     private let itemCount = Atomic(0)
     private let lastSequenceNumber = Atomic<UInt64>(0)
     /// The memory limit for pending items. If it is exceeded, the affected caches are cleared instead.
@@ -203,6 +206,7 @@ package final class PendingRemovals: Sendable {
             }
             state.insert(item, number: number)
 
+            // Over the memory limit, drop the replays first. Clearing whole caches is the last resort.
             if state.bytes > bytesMax {
                 dropReplaysOfPlainWrites(number, &state)
             }
@@ -274,6 +278,7 @@ package final class PendingRemovals: Sendable {
         }
     }
 
+    /// Changes the state, and then compacts the queue and publishes the number of items.
     private func change(_ body: (inout State) -> Void) {
         state.withLock { state in
             body(&state)
@@ -331,9 +336,14 @@ package final class PendingRemovals: Sendable {
         change { state in
             state.runningCount -= 1
             guard let latestNumber = state.items[item] else { return }
-            if case .tags(let cache) = item, state.tags[cache] != nil {
-                state.queueBack.append(item)
-            } else if isConfirmed, latestNumber == retry.number {
+
+            // One retry sends a limited number of tags, so a cache can have tags left even if the retry has succeeded.
+            var hasTagsLeft = false
+            if case .tags(let cache) = item {
+                hasTagsLeft = state.tags[cache] != nil
+            }
+            let wasEnqueuedAgain = latestNumber != retry.number
+            if isConfirmed, !hasTagsLeft, !wasEnqueuedAgain {
                 state.remove(item)
             } else {
                 state.queueBack.append(item)

@@ -24,6 +24,8 @@ package final class RecentInvalidations: Sendable {
     }
 
     private static let keysPerGeneration = 1024
+    private static let bitsPerWord: UInt64 = 64
+    /// The size of the filter. It must be a power of two.
     private static let filterWordCount = 2048
 
     /// A Bloom filter with one bit per key, which lets most reads skip the lock. It is written only under the lock.
@@ -92,10 +94,10 @@ package final class RecentInvalidations: Sendable {
     }
 
     private static func word(of hash: UInt64) -> Int {
-        Int(truncatingIfNeeded: hash / 64) & (filterWordCount - 1)
+        Int(truncatingIfNeeded: hash / bitsPerWord) & (filterWordCount - 1)
     }
 
     private static func bit(of hash: UInt64) -> UInt64 {
-        1 << (hash % 64)
+        1 << (hash % bitsPerWord)
     }
 }

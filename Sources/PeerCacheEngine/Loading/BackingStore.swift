@@ -25,12 +25,4 @@ package enum ReadThrough: Sendable {
     case miss
     /// The store was not asked, did not answer, or has a stale value.
     case unknown
-
-    var isMiss: Bool {
-        if case .miss = self {
-            true
-        } else {
-            false
-        }
-    }
 }

@@ -1,6 +1,14 @@
 /// Runs the application's loader for callers in this process, without storing the result. This happens when the key's owner is
 /// unresponsive, or has no loader and has granted this peer a lease.
 package final class FallbackLoader: Sendable {
+    /// The result of a load that ran under a lease from the key's owner.
+    struct LeasedLoad {
+        /// The value for the caller, or `nil` if the key has none.
+        let found: FoundValue?
+        /// The outcome to report to the owner.
+        let outcome: LoadLease.Outcome
+    }
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let store: ByteStore
@@ -38,6 +46,7 @@ package final class FallbackLoader: Sendable {
 
     /// Loads a key whose owner is unresponsive. The result is shared locally but not stored, because the owner may have a newer value.
     /// A caller that can load the key itself gets a lease instead.
+    /// - Parameter intent: Decides only who loads the key. Its stamps do not matter, because no stored value is read.
     package func loadLocally(_ key: HashedKey, intent: ReadIntent = .get) async throws -> ReadOutcome {
         // A local load is not ordered with the key's writes, so nothing that is derived from its result may be stored.
         if intent.canLoad(in: cache) {
@@ -58,8 +67,23 @@ package final class FallbackLoader: Sendable {
         return .found(found)
     }
 
+    /// Runs the loader for the holder of a lease. No other caller shares this load.
+    func load(_ key: HashedKey, by loader: ErasedLoader, under lease: LoadLease) async throws -> LeasedLoad {
+        // The owner needs the loader's own result, with its full TTL and whether to store it. The load runs in another task, and its
+        // `LoadResult` carries neither.
+        let loaderResult = Lock<ErasedLoader.Result?>(nil)
+        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, scope: .lease(lease.number))
+        let found = try await loadShared(key, by: loader, loadKey, replacing: lease.old) { result in
+            loaderResult.withLock { $0 = result }
+        }
+        guard let result = loaderResult.withLock({ $0 }) else {
+            return LeasedLoad(found: found, outcome: .abandoned)
+        }
+        return LeasedLoad(found: found, outcome: .loaded(result))
+    }
+
     /// Runs the loader. Local callers that pass the same `loadKey` share the load.
-    func loadShared(
+    private func loadShared(
         _ key: HashedKey,
         by loader: ErasedLoader,
         _ loadKey: LoadKey,

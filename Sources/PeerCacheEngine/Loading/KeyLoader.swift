@@ -44,6 +44,7 @@ package final class KeyLoader: Sendable {
     }
 
     /// Starts or joins a load without suspending. `waiter` may get a cached result if the loader fails, is slow or is not needed.
+    /// - Parameter intent: Its undecodable stamp is ignored. Use ``joinReplacement(of:_:intent:waiter:)`` to replace such a value.
     /// - Returns: An ID that the caller can use to stop waiting.
     package func joinLoad(_ key: HashedKey, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         let known = intent.known
@@ -56,6 +57,7 @@ package final class KeyLoader: Sendable {
 
         var softTimeout: Duration?
         if let fallback = cachedFallback(key, known: known) {
+            // A cached absence or a fresh value needs no load. The code below handles an expired value.
             guard fallback.isUnstoredValue else {
                 waiter(fallback)
                 return .noWaiter
@@ -117,11 +119,12 @@ package final class KeyLoader: Sendable {
     ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     private func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
         let latestStamp = max(known, entries.knownStamp(key))
-        let loadKey = loadKey(key)
+        let placement = cluster.routing.digest
+        let loadKey = loadKey(key, under: placement)
         let depth = LoadContext.currentDepth
         let leaseStamp = cluster.makeStamp(above: latestStamp)
         return SingleFlight.Miss(key: loadKey, lease: leaseStamp, latestKnownStamp: latestStamp) { stamp in
-            let lease = LoadToken(stamp: stamp, placement: loadKey.placement, replaced: replaced)
+            let lease = LoadToken(stamp: stamp, placement: placement, replaced: replaced)
             let context = LoadContext(depth: depth + 1, tracker: self.inputs)
             let result = await context.run { await self.resolver.findOrLoad(key, lease: lease) }
             if self.cache.staleWindow > .zero, self.dependencyNode.hasInputs {
@@ -131,15 +134,20 @@ package final class KeyLoader: Sendable {
         }
     }
 
-    private func loadKey(_ key: HashedKey) -> LoadKey {
-        LoadKey(cache: cache.index.value, bytes: key.bytes, placement: cluster.routing.digest, hash: key.hash)
+    private func loadKey(_ key: HashedKey, under placement: UInt64) -> LoadKey {
+        LoadKey(cache: cache.index.value, bytes: key.bytes, scope: .placement(placement), hash: key.hash)
     }
 
-    /// Returns a cached result to serve instead of a load's result. An expired value is marked as not stored, so it is not near-cached.
+    /// Returns the state of the load that a caller who knows `stamp` would join under the current placement.
+    private func progress(of key: HashedKey, above stamp: Stamp) -> LoadCoalescer.Progress {
+        loads.progress(of: loadKey(key, under: cluster.routing.digest), latestKnownStamp: stamp)
+    }
+
+    /// Returns a cached result to serve instead of a load's result. An expired value must not be near-cached.
     private func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
         let fallback = resolver.cachedFallback(key, known: known)
         guard case .value(var found) = fallback else { return fallback }
-        found.isStored = found.ttl != .zero
+        found.isCacheable = found.ttl != .zero
         return .value(found)
     }
 
@@ -151,19 +159,19 @@ package final class KeyLoader: Sendable {
         isRefreshDue(hash, found.stamp) { found.ttl }
     }
 
-    private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, left: () -> TimeToLive?) -> Bool {
+    private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, timeLeft: () -> TimeToLive?) -> Bool {
         guard let refreshPoint = cache.refreshPoint else { return false }
-        let remaining = left()
+        let remaining = timeLeft()
         let now = cluster.time
-        guard !isProvisional(stamp, left: remaining) else { return false }
+        guard !isProvisional(stamp, timeLeft: remaining) else { return false }
         return refreshPoint.isReached(hash: hash, stamp: stamp, timeLeft: remaining, now: now)
     }
 
     /// Returns whether the value may be outdated because the database had not yet received a write from another region. Such a value is
     /// left to expire, because a refresh would read the same lagging database. See ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)``.
-    private func isProvisional(_ stamp: Stamp, left: TimeToLive?) -> Bool {
-        guard cache.hasLaggingSource, let left else { return false }
-        let expiry = cluster.time + left
+    private func isProvisional(_ stamp: Stamp, timeLeft: TimeToLive?) -> Bool {
+        guard cache.hasLaggingSource, let timeLeft else { return false }
+        let expiry = cluster.time + timeLeft
         let lagEnd = stamp.time + TimeSpan(cache.options.sourceLag).roundedUpToMilliseconds
         return expiry <= lagEnd
     }
@@ -176,12 +184,13 @@ package final class KeyLoader: Sendable {
 
     /// Starts a background reload of a key that this peer owns. The key is not reloaded if its stored entry is newer than `stamp`.
     package func refresh(_ key: HashedKey, above stamp: Stamp) {
-        guard case .none = loads.progress(of: loadKey(key), latestKnownStamp: stamp) else { return }
+        guard progress(of: key, above: stamp) == .none else { return }
         loads.refresh(miss(key, known: stamp, replacing: stamp))
     }
 
     /// Like ``refresh(_:above:)``, but calls `waiter` when the reload has ended. If the stored entry does not have this stamp, or cannot be
     /// reloaded now, `waiter` is called immediately.
+    /// - Parameter intent: Decides only who loads the key. `stamp` takes the place of its stamps.
     /// - Returns: An ID that the caller can use to stop waiting.
     func joinReload(_ key: HashedKey, replacing stamp: Stamp, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         guard intent.canLoad(in: cache), mayReload(key, replacing: stamp) else {
@@ -197,11 +206,11 @@ package final class KeyLoader: Sendable {
     private func mayReload(_ key: HashedKey, replacing stamp: Stamp) -> Bool {
         guard cluster.routing.isOwned(key.hash) else { return false }
         guard let info = key.withView(entries.storedInfo), info.stamp == stamp else { return false }
-        let left = entries.timeLeft(info)
-        guard !isProvisional(stamp, left: left) else { return false }
-        guard loads.progress(of: loadKey(key), latestKnownStamp: stamp) != .paused else { return false }
+        let timeLeft = entries.timeLeft(info)
+        guard !isProvisional(stamp, timeLeft: timeLeft) else { return false }
+        guard progress(of: key, above: stamp) != .paused else { return false }
         // A value that may have been written with `set` is replaced only when an ordinary read would replace it too.
-        return left == .zero || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
+        return timeLeft == .zero || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
     }
 
     /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
@@ -214,6 +223,7 @@ package final class KeyLoader: Sendable {
     }
 
     /// Starts or joins the load that replaces the value with this stamp. If the key has a newer value, `waiter` receives that instead.
+    /// - Parameter intent: Decides only who loads the key. `stamp` takes the place of its stamps.
     /// - Returns: An ID that the caller can use to stop waiting.
     func joinReplacement(
         of stamp: Stamp,

@@ -1,5 +1,7 @@
 /// The result that the waiters of a load receive.
 package enum LoadResult: Sendable {
+    /// The key's value. It is ``FoundValue/isCacheable`` only if it is in the owner's store, because only then do its readers receive
+    /// invalidations.
     case value(FoundValue)
     /// The key has no value, or there is no loader that could fetch one.
     /// - Parameter ttl: How long the absence is valid, or `nil` if the loader has set no limit.
@@ -33,17 +35,11 @@ package enum LoadResult: Sendable {
     /// Whether this is a value that is not stored as a fresh entry, because it was discarded or has expired.
     var isUnstoredValue: Bool {
         guard case .value(let found) = self else { return false }
-        return !found.isStored
+        return !found.isCacheable
     }
 }
 
 extension FoundValue {
-    /// Whether the result of a load was stored. A value that was not stored must not be put in a near cache, so this is ``isCacheable``.
-    package var isStored: Bool {
-        get { isCacheable }
-        set { isCacheable = newValue }
-    }
-
     func withSource(_ source: ValueSource) -> FoundValue {
         var copy = self
         copy.source = source

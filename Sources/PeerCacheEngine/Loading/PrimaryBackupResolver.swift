@@ -1,5 +1,17 @@
 /// Resolves a miss in a primary-backup cache, in which the key's owner stores a loaded value and sends it to the replicas.
 final class PrimaryBackupResolver: MissResolver {
+    /// The result of a read-through. Unlike in a ``ReadThrough``, a value that was found has already been offered to the store.
+    enum TierResult {
+        case found(FoundValue)
+        case miss
+        case unknown
+
+        var isMiss: Bool {
+            guard case .miss = self else { return false }
+            return true
+        }
+    }
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let store: ByteStore
@@ -53,7 +65,7 @@ final class PrimaryBackupResolver: MissResolver {
 
         guard replicator.isServing(key.hash) || sourceLoader.canLoad(lease.stamp) else { return .notServing }
         let tierResult = await readThrough(key, lease)
-        if case .found(let found, _) = tierResult {
+        if case .found(let found) = tierResult {
             return .value(found)
         }
 
@@ -128,16 +140,20 @@ final class PrimaryBackupResolver: MissResolver {
     }
 
     /// Looks up a key in the backing store, and caches a hit as if it had been loaded.
-    func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> ReadThrough {
+    func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> TierResult {
         // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let backingStore, lease.replaced == .zero, replicator.isServing(key.hash) else { return .unknown }
-        let result = await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp)
-        guard case .found(var found, let ttl) = result else { return result }
-
-        // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.
-        found.isStored = fill(.value(found.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
-        entries.adoptStoredTTL(&found, of: key)
-        return .found(found, ttl: ttl)
+        switch await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp) {
+        case .found(var found, let ttl):
+            // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.
+            found.isCacheable = fill(.value(found.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
+            entries.adoptStoredTTL(&found, of: key)
+            return .found(found)
+        case .miss:
+            return .miss
+        case .unknown:
+            return .unknown
+        }
     }
 
     /// If a value was loaded within `sourceLag` after a removal, makes the value expire when that lag has passed. The value may be

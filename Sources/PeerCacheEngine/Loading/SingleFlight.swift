@@ -10,7 +10,9 @@ package final class SingleFlight: WaitQueue {
         package let lease: Stamp
         /// The waiter does not join a load that began at or before this stamp, because that load may return an outdated value.
         package let latestKnownStamp: Stamp
+        /// Whether the load keeps running after its last waiter has left.
         var continuesWithoutWaiters = false
+        /// Whether the waiter can load the key itself, and may therefore be granted the lease.
         var canLoad = false
         /// Finds or loads the value, and stores it. For a key that this peer owns, this calls the ``MissResolver``.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
@@ -19,6 +21,7 @@ package final class SingleFlight: WaitQueue {
         var retryIfStale: (@Sendable (Stamp, ValueTags?) -> Miss?)?
     }
 
+    /// A registered waiter. The fields that it takes from its ``Miss`` are needed only to move it to a newer load.
     private struct Waiting {
         let waiter: Waiter
         /// The ID of the task that enforces the waiter's soft timeout.
@@ -43,7 +46,9 @@ package final class SingleFlight: WaitQueue {
     private struct State {
         var coalescer: LoadCoalescer
         var waiting: [WaiterID: Waiting] = [:]
+        /// The loads that wait for a lease holder's outcome, by the stamp of their lease.
         var grants: [Stamp: GrantedLease] = [:]
+        /// The ID of each running load's task, by the stamp of its lease.
         var tasks: [Stamp: UInt64] = [:]
         /// The last waiter ID. Waiter IDs also serve as lease numbers. The IDs start at the current time, because a caller may still hold a
         /// lease from before the cache was re-registered. That lease's number must not be reused.
@@ -203,6 +208,7 @@ package final class SingleFlight: WaitQueue {
             timeOut()
             return
         }
+        // The waiter may have received its result before the timer was recorded. Nothing else would cancel the timer then.
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
             return state.waiting[id] == nil
@@ -248,19 +254,22 @@ package final class SingleFlight: WaitQueue {
     }
 
     /// Resumes a load with the outcome that the holder of its lease has reported.
-    /// - Parameter waiter: Receives the final result of the load.
-    /// - Returns: `false` if another holder reported first or the load has timed out. In that case, `waiter` is not called.
-    func deliver(_ outcome: LoadLease.Outcome, by holder: WaiterID, waiter: Waiter?) -> Bool {
+    /// - Parameter completion: Receives the final result of the load, or `nil` if another holder reported first or the load has timed out.
+    ///   It is called exactly once.
+    func deliver(_ outcome: LoadLease.Outcome, by holder: WaiterID, completion: @escaping @Sendable (LoadResult?) -> Void) {
         let now = clock.nowForLoads()
         let load = state.withLock { state -> CheckedContinuation<LoadLease.Outcome?, Never>? in
             guard let lease = state.coalescer.lease(of: holder), let granted = state.grants.removeValue(forKey: lease) else { return nil }
             var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
-            let waiterID = waiter.map { state.enter($0) }
+            let waiterID = state.enter { result in completion(result) }
             state.coalescer.handle(.delivered(by: holder, waiter: waiterID), now: now, into: &effects)
             return granted.load
         }
-        load?.resume(returning: outcome)
-        return load != nil
+        guard let load else {
+            completion(nil)
+            return
+        }
+        load.resume(returning: outcome)
     }
 
     // MARK: Timeouts
@@ -354,6 +363,7 @@ package final class SingleFlight: WaitQueue {
             state.coalescer.handle(input, now: clock.nowForLoads(), into: &effects)
         }
         for case .resume(var waiters, _) in effects {
+            // A waiter for which the result is too old moves to a newer load, and gets that load's result instead.
             switch result {
             case .value(let loaded):
                 waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }

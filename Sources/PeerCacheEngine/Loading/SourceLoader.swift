@@ -130,10 +130,11 @@ package final class SourceLoader: Sendable {
                 tags: result.tags
             )
             let isWithinLimits = checkLimits(of: loaded)
+            // The value becomes cacheable only when `fill` has stored it.
             guard result.isStored else { return .value(loaded) }
 
             if isWithinLimits {
-                loaded.isStored = await fill(.value(value.bytes, ttl: ttl, isFill: true, tags: result.tags))
+                loaded.isCacheable = await fill(.value(value.bytes, ttl: ttl, isFill: true, tags: result.tags))
                 finishFill(of: &loaded, key: key, ttl: ttl)
             } else {
                 await replace(key, by: cache.removal(by: value.bytes), fill)
@@ -165,8 +166,8 @@ package final class SourceLoader: Sendable {
     /// Gives a stored value the expiry of its entry, and records that it came from the loader, so that dependent caches may reload it.
     private func finishFill(of loaded: inout FoundValue, key: HashedKey, ttl: Duration?) {
         entries.adoptStoredTTL(&loaded, of: key)
-        loaded.isExpired = loaded.isStored && loaded.ttl == .zero
-        if loaded.isStored, ttl != nil, dependencyNode.hasDependents {
+        loaded.isExpired = loaded.isCacheable && loaded.ttl == .zero
+        if loaded.isCacheable, ttl != nil, dependencyNode.hasDependents {
             dependencyNode.loadedEntries.insert(key, stamp: loaded.stamp)
         }
     }

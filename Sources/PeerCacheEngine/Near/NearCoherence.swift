@@ -22,6 +22,7 @@ package final class NearCoherence: Sendable {
         /// The bit that represents this reader in the sharer directory. If there are more than 64 readers, some readers share a bit and
         /// receive each other's invalidations.
         let bit: UInt64
+        /// The sequence number of the latest invalidation for this reader.
         let number: Atomic<UInt64>
         /// The position of the ``BulkInvalidationLog`` before the reader received its first value.
         let firstPosition: UInt64
@@ -56,6 +57,7 @@ package final class NearCoherence: Sendable {
 
     private struct Readers {
         var byPeer: [PeerID: ReaderState] = [:]
+        /// The number of readers that were ever added. It selects the next reader's bit.
         var addedCount: UInt64 = 0
     }
 
@@ -69,6 +71,7 @@ package final class NearCoherence: Sendable {
     /// The slots of this peer that were repaired, and whose readers have not been sent invalidations yet.
     private let repairedSlots = Lock(SlotSet())
     let bulkInvalidations: Lock<BulkInvalidationLog>
+    /// For each owner, the sequence numbers that this peer has received as a reader.
     private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
 
     init(near: NearStore, cluster: Cluster, bytesMax: Int) {

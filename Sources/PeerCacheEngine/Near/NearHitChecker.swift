@@ -28,8 +28,9 @@ final class NearHitChecker: Sendable {
         cluster.tasks.start {
             for sample in samples {
                 guard let latestClock = await self.ownerClock(sample.key) else { continue }
+                let wasOverwrittenBeforeHit = latestClock > sample.clock && latestClock <= sample.hitClock
                 // Increment `nearStale` first. Otherwise, a metrics snapshot in between would count a stale sample as fresh.
-                if latestClock > sample.clock, latestClock <= sample.hitClock {
+                if wasOverwrittenBeforeHit {
                     self.statistics.counters.add(.nearStale)
                 }
                 self.statistics.counters.add(.nearSamples)

@@ -7,6 +7,7 @@
 final class NearSampler: Sendable {
     /// The maximum number of samples of each kind per tick.
     private static let samplesPerTickMax = 64
+    /// The most bytes of sampled keys per tick.
     private static let keyBytesMax = 2 * WireLimits.keyBytesMax
 
     struct Sample: Sendable {

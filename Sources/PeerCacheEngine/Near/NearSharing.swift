@@ -65,7 +65,7 @@ final class NearSharing: Sendable {
 
     /// Registers a reader for the result of a load. Returns 0 if the result was not stored or has already been replaced.
     func share(_ result: LoadResult, _ key: HashedKey, with other: PeerID) -> UInt64 {
-        guard case .value(let loaded) = result, loaded.isStored else { return 0 }
+        guard case .value(let loaded) = result, loaded.isCacheable else { return 0 }
         return share(key, loaded.stamp, with: other)
     }
 }

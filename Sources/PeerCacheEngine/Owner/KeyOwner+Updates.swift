@@ -50,7 +50,7 @@ extension KeyOwner {
     private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> VersionedValue? {
         guard cache.hasBackingStore else { return nil }
         let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)
-        guard case .found(let loaded, _) = await primaryResolver.readThrough(key, lease) else { return nil }
+        guard case .found(let loaded) = await primaryResolver.readThrough(key, lease) else { return nil }
         return VersionedValue(
             found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttl: loaded.ttl, source: .own),
             latestKnownStamp: lease.stamp

@@ -19,6 +19,9 @@ extension KeyOwner {
         /// Whether other regions are not notified. This applies to a write from another region, because that region notifies all others.
         package var staysInRegion = false
 
+        /// Whether the caller is in this process.
+        var isCallerLocal: Bool { writeLimit == nil }
+
         package init(
             content: Content,
             writeLimit: WallTime? = nil,
@@ -147,7 +150,7 @@ extension KeyOwner {
         if let bufferIndex {
             writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
         }
-        if write.writeLimit == nil {
+        if write.isCallerLocal {
             writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
         }
     }
@@ -191,6 +194,7 @@ extension KeyOwner {
         }
 
         let observers = observers.filter { $0.observes(write, in: cache) }
+        // The store calls the innermost closure under its lock. A `nil` stamp cancels the write.
         var isBlocked = false
         let (result, stamp) = key.withView { view in
             write.content.withView { content in
@@ -238,7 +242,7 @@ extension KeyOwner {
         // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
         // comparison would fail needlessly whenever an eviction raises the watermark.
         let expected = holdsKeyLock ? nil : write.versionedValue?.latestKnownStamp
-        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.writeLimit == nil, expectedStamp: expected)
+        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.isCallerLocal, expectedStamp: expected)
     }
 
     /// Returns whether another transaction has locked the key, or the key lock that the write held has expired.

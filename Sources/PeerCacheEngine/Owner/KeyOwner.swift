@@ -64,7 +64,9 @@ package final class KeyOwner: Sendable {
     }
 
     /// Reads a key from the local store, if this peer serves the key's slot.
-    /// - Parameter lookUp: Reads the value from the local store, in the form that the caller needs.
+    /// - Parameters:
+    ///   - intent: Decides only whether a miss needs a load. Its stamps are not compared with the stored value.
+    ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
     package func read<Value>(_ hash: UInt64, _ routing: Routing, intent: ReadIntent = .get, lookUp: () -> Value?) -> LocalRead<Value> {
         let admission = replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
         guard admission == .admitted else {

@@ -22,6 +22,7 @@ package final class UpdateQueue: WaitQueue {
 
     private struct Queue {
         var holder: Holder
+        /// The time at which the holder got its lock.
         var since: MonotonicTime
         var waiting: [Waiter] = []
 
@@ -41,9 +42,12 @@ package final class UpdateQueue: WaitQueue {
     }
 
     private struct State {
+        /// The lock requests that are being served, by the token of their transaction.
         var requests: [UInt64: Requests] = [:]
+        /// The queue of each key that has a lock of either kind.
         var queues: [[UInt8]: Queue] = [:]
         var lastUpdateLock: UInt64 = 0
+        /// The number of keys that have a key lock. Update locks do not count.
         var lockCount = 0
         var isStopped = false
 
@@ -65,6 +69,7 @@ package final class UpdateQueue: WaitQueue {
     private static let noLock: UInt64 = 0
 
     private let state = Lock(State())
+    // These copy the counts in `state`, so that most checks need no lock.
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
     /// How long an update lock may stay unused. After that, ``tick()`` releases it, because its caller may be gone.
@@ -244,8 +249,13 @@ package final class UpdateQueue: WaitQueue {
         }
     }
 
+    /// Grants a lock immediately, or suspends until it is this caller's turn. Returns the lock's token, or ``noLock``.
+    /// - Parameters:
+    ///   - lock: The key lock to acquire, or `nil` for an update lock.
+    ///   - createsQueue: Whether to take the lock even if no other caller holds one.
     private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool, until deadline: MonotonicTime) async -> UInt64 {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<UInt64, Never>) in
+            // This is `nil` if the caller was queued. The continuation is then resumed when its wait ends.
             let granted: UInt64? = update { state in
                 let current = state.queues[key]?.holder
                 guard !state.isStopped else { return Self.noLock }

@@ -131,6 +131,7 @@ package final class LeaseKeeper: Sendable {
             }
             sendRenewals()
         }
+        // This signal never fires, so the wait ends only when the task is cancelled.
         await ChangeSignal().wait { false }
         isCancelled.withLock { $0 = true }
     }

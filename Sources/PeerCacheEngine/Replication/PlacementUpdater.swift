@@ -73,6 +73,10 @@ package final class PlacementUpdater: Sendable {
         lock.withLock { _ in publish(cluster.routing, isNew: true, isForVoters: isStrict) }
     }
 
+    /// Makes a routing visible to requests, and tells the other components.
+    /// - Parameters:
+    ///   - isNew: Whether the slots must be assigned again, because the placement or the caches have changed.
+    ///   - isForVoters: Whether the voters of strict caches must adopt the placement too.
     private func publish(_ routing: Routing, isNew: Bool, isForVoters: Bool = true) {
         let isChange = isNew && !cluster.isObserver
         let effects = isChange ? replicator.decide(placementInput(for: routing)) : []
@@ -136,6 +140,7 @@ package final class PlacementUpdater: Sendable {
     /// Adopts each new member list, until the task is cancelled.
     package func followMembers(_ transport: PeerTransport) async {
         for await view in transport.views {
+            // If the placement stays the same, no key moves, so there is no need to wait for locks.
             guard view.digest != cluster.routing.view?.digest else {
                 update(view: view)
                 continue

@@ -138,6 +138,7 @@ extension Replicator {
             return nil
         }
 
+        // Accept the value if it is at least as new as the one that the batch listed. The source version counts before the stamp.
         if case .found(let found) = fetched, (cache.descriptor.version(of: found), found.stamp) >= (deferred.version, deferred.stamp) {
             let ttl: Duration?
             if found.stamp == deferred.stamp {
@@ -169,6 +170,7 @@ extension Replicator {
         store.raiseWatermark(for: id, to: watermark)
         deferred.key.bytes.withUnsafeBytes { key in
             guard store.wouldAccept(id, key.bytes, stamp: deferred.stamp, version: deferred.version) else { return }
+            // A source version outranks the stamp, so an entry with a lower version is dropped whatever its stamp.
             _ = store.drop(id, key.bytes, below: deferred.version > 0 ? nil : deferred.stamp)
         }
     }

@@ -11,6 +11,7 @@ package final class Replicator: Sendable {
     private struct Inbox {
         /// For each replica, the slots in which it has missed a write. Iteration order is irrelevant.
         var misses: [PeerID: SlotSet] = [:]
+        /// The slots that requests are waiting for, and that should therefore be transferred first.
         var demanded = SlotSet()
         /// Calls that could not be started because too many tasks were running.
         var failedCalls: [ReplicaMachine.CallID] = []
@@ -27,6 +28,7 @@ package final class Replicator: Sendable {
     /// Above this total, further values count against each connection's limit for queued values, like values without a waiting caller.
     static let awaitedLargeBytesMax = 48 << 20
     private let inbox = Lock(Inbox())
+    /// The raw ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
     /// One flag per slot, which is 1 if the ``ReplicaMachine`` holds the slot. The store may hold other slots for strict caches.
     private let replicaFlags = SlotBytes(0)
@@ -207,10 +209,10 @@ package final class Replicator: Sendable {
             return
         }
         let primaryBackupCaches = caches.all.filter { !$0.descriptor.isStrict }
-        let caches = primaryBackupCaches.map { cache in
-            (index: cache.index, copies: cache.descriptor.options.copies, ackedBy: self.caches.lowestAckedBy(of: cache))
+        let cacheOptions = primaryBackupCaches.map { cache in
+            (index: cache.index, copies: cache.descriptor.options.copies, ackedBy: caches.lowestAckedBy(of: cache))
         }
-        let indices = caches.map(\.index)
+        let indices = cacheOptions.map(\.index)
         var lostSlots: [Slot] = []
         for effect in effects {
             switch effect {
@@ -219,7 +221,7 @@ package final class Replicator: Sendable {
                 discard(slot, state, of: indices)
             case .store(let slot, let change):
                 replicaFlags[slot] = 1
-                store.apply(change, to: slot, caches: caches)
+                store.apply(change, to: slot, caches: cacheOptions)
             case .publish(let slot, let availability):
                 if availability != .owner, self.availability(of: slot) == .owner {
                     lostSlots.append(slot)

@@ -56,6 +56,7 @@ package final class CacheResponder: Sendable {
             if refreshes, keyLoader.isRefreshDue(request.hash, info) {
                 refreshStamp = info.stamp
             }
+            // The store withholds a value that exceeds the limit. Such a value is sent separately below.
             guard content.byteCount == info.valueBytes + info.tagBytes else {
                 largeByteCount = info.valueBytes
                 return

@@ -64,7 +64,11 @@ final class LoadServer: Sendable {
             return
         }
 
-        let isDelivered = loads.deliver(outcome, by: number) { [keyLoader] result in
+        loads.deliver(outcome, by: number) { [keyLoader] result in
+            guard let result else {
+                reply.reject(.discarded)
+                return
+            }
             if !result.hasFailed {
                 reply.send(.ok)
             } else if let stale = keyLoader.staleValue(key, known: known) {
@@ -72,9 +76,6 @@ final class LoadServer: Sendable {
             } else {
                 reply.send(.loadFailed())
             }
-        }
-        if !isDelivered {
-            reply.reject(.discarded)
         }
     }
 }

@@ -36,6 +36,7 @@ extension OwnerServer {
                     info,
                     content,
                     nearNumber in
+                    // The value is too large for the response, so the caller reads it individually.
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
                     if usesNear {
                         items.recordNearNumber(nearNumber)

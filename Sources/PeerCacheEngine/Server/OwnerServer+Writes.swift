@@ -59,6 +59,7 @@ extension OwnerServer {
         let key = request.key
         let reply = request.reply
         let needsUpdateLock = !isReadOnly && (wantsUpdateLock || !keyOwner.updateQueue.isIdle)
+        // A stored value is sent immediately, unless the caller needs the update lock. Everything else continues in a task.
         let outcome = keyOwner.read(request.hash, cluster.routing) { () -> Void? in
             guard !needsUpdateLock else { return nil }
             let hasResponded = responder.respondWithStoredValue(to: request, else: .conflict)

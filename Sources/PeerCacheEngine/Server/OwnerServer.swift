@@ -87,7 +87,7 @@ final class OwnerServer: Sendable {
             // The backing store has no value either, but the caller may have a loader.
             case .absent where cache.hasBackingStore && cache.loader == nil && !intent.callerCanLoad:
                 reply.send(.noLoader(miss: miss))
-            case .value(let loaded) where loaded.isStored && loaded.bytes.readableBytes > WireLimits.chunkBytes:
+            case .value(let loaded) where loaded.isCacheable && loaded.bytes.readableBytes > WireLimits.chunkBytes:
                 responder.respondWithLargeValue(
                     key,
                     byteCount: loaded.bytes.readableBytes,
