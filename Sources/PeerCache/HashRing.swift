@@ -17,7 +17,6 @@ public struct HashRing: Sendable {
     }
 
     private static let virtualNodesMax = 4096
-    private static let weightMax = 1000
 
     /// The nodes, sorted by name, without duplicates.
     public private(set) var nodes: [String] = []
@@ -42,7 +41,7 @@ public struct HashRing: Sendable {
         for point in points.indices where points[point].node >= index {
             points[point].node += 1
         }
-        let clampedWeight = min(max(weight, 0), Self.weightMax)
+        let clampedWeight = min(max(weight, 0), MemberLimits.weightMax)
         for number in 0..<(virtualNodes * clampedWeight) {
             // Start at seed 1, because keys are hashed with seed 0. Otherwise a key equal to a node's name would always map to that node.
             points.append(Point(position: publicHash(node, seed: UInt64(number) + 1), node: index))

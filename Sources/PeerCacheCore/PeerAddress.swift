@@ -1,8 +1,5 @@
 /// The network address of a peer. It consists of a host name or IP address and a TCP port. An IPv6 address is stored without brackets.
 package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// DNS limits a name to this length.
-    private static let hostBytesMax = 255
-
     package var host: String
     package var port: UInt16
 
@@ -24,7 +21,7 @@ package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConverti
         } else if host.contains(":") {
             return nil  // An IPv6 address without brackets is ambiguous.
         }
-        guard !host.isEmpty, host.utf8.count <= Self.hostBytesMax, Self.isHost(host) else { return nil }
+        guard !host.isEmpty, host.utf8.count <= MemberLimits.hostBytesMax, Self.isHost(host) else { return nil }
         self.init(host: String(host), port: port)
     }
 

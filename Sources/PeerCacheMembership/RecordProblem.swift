@@ -21,9 +21,7 @@ package enum RecordProblem: UInt8, Hashable, Sendable {
 extension MemberRecord {
     package static let labelBytesMax = 64
     package static let metadataBytesMax = 512
-    package static let weightMax: UInt16 = 1_000
     package static let encodedBytesMax = 1_024
-    private static let hostBytesMax = 255
     /// An upper bound on the encoded size of all numbers, field tags and lengths.
     private static let fixedBytesBound = 64
 
@@ -38,7 +36,7 @@ extension MemberRecord {
         if id == .none || incarnation == 0 {
             return .identity
         }
-        if address.port == 0 || address.host.isEmpty || address.host.utf8.count > Self.hostBytesMax {
+        if address.port == 0 || address.host.isEmpty || address.host.utf8.count > MemberLimits.hostBytesMax {
             return .address
         }
         if max(name.utf8.count, zone.utf8.count, region.utf8.count) > Self.labelBytesMax {
@@ -47,7 +45,7 @@ extension MemberRecord {
         if metadata.count > Self.metadataBytesMax {
             return .metadata
         }
-        if weight > Self.weightMax {
+        if weight > MemberLimits.weightMax {
             return .weight
         }
         if versionLow > versionHigh {

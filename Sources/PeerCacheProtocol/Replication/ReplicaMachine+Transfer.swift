@@ -220,12 +220,11 @@ extension ReplicaMachine {
         guard let lastRefill else { return }
 
         let elapsed = now.monotonic - lastRefill.monotonic
-        let gained = Double(configuration.transferBytesPerSecond) * Double(elapsed.nanoseconds) / Self.nanosecondsPerSecond
+        let gained = Double(configuration.transferBytesPerSecond) * elapsed.seconds
         let burstBytes = configuration.transferBytesPerSecond / Self.burstsPerSecond
         transferBudget = min(burstBytes, transferBudget + Int(min(gained, Self.refillBytesMax)))
     }
 
-    private static let nanosecondsPerSecond = 1e9
     /// A refill raises the budget to at most a tenth of a second's worth of bytes.
     private static let burstsPerSecond = 10
     /// Keeps the conversion to `Int` from overflowing after a long pause.

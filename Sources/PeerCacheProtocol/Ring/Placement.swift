@@ -2,9 +2,6 @@ package import PeerCacheCore
 
 /// The properties of a member that are needed to compute a placement.
 package struct PlacementMember: Hashable, Sendable {
-    /// The highest weight that counts. The limit keeps the builder's arithmetic from overflowing.
-    static let weightMax = 1_000
-
     package var id: PeerID
     /// The member's relative share of the slots, clamped to 0...1,000. A member with weight zero gets no slots.
     package var weight: Int

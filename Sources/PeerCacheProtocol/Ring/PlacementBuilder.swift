@@ -82,7 +82,7 @@ struct PlacementBuilder: ~Copyable {
 
     /// Returns the members that have a nonzero weight, with their load bounds. Their zones are not set yet.
     private static func weightedPeers(of members: [PlacementMember]) -> [Peer] {
-        let weights = members.map { min(max($0.weight, 0), PlacementMember.weightMax) }
+        let weights = members.map { min(max($0.weight, 0), MemberLimits.weightMax) }
         let totalWeight = weights.reduce(0, +)
 
         var peers: [Peer] = []

@@ -37,7 +37,7 @@ struct SlotVisits {
     static let unit: UInt64 = 1 << 44
 
     init(id: PeerID, weight: Int) {
-        self.weight = UInt64(min(max(weight, 1), PlacementMember.weightMax))
+        self.weight = UInt64(min(max(weight, 1), MemberLimits.weightMax))
 
         let idBytes = (id.high.littleEndian, id.low.littleEndian)
         func hashOfID(seed: UInt64) -> UInt64 {

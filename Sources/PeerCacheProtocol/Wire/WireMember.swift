@@ -3,16 +3,6 @@ internal import CPeerCacheWire
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// The limits that a member's record must meet when it is received.
-private enum MemberLimits {
-    /// The maximum length of a DNS name.
-    static let hostBytesMax = 255
-    /// The maximum size of a member's name, zone and region.
-    static let labelBytesMax = 64
-    static let metadataBytesMax = 512
-    static let weightMax: UInt16 = 1000
-}
-
 extension Peercache__Member {
     /// Encodes a membership update, storing its strings in the arena. If the update has no record, the record's fields stay empty.
     init(_ update: MemberUpdate, in arena: BumpArena) {
@@ -47,14 +37,14 @@ extension Member {
 
         record.address = try PeerAddress(host: message.host, port: message.port)
         guard !record.address.host.isEmpty else { throw .badMember }
-        record.name = try String(message.name, bytesMax: MemberLimits.labelBytesMax)
-        record.zone = try String(message.zone, bytesMax: MemberLimits.labelBytesMax)
-        record.region = try String(message.region, bytesMax: MemberLimits.labelBytesMax)
+        record.name = try String(message.name, bytesMax: MemberRecord.labelBytesMax)
+        record.zone = try String(message.zone, bytesMax: MemberRecord.labelBytesMax)
+        record.region = try String(message.region, bytesMax: MemberRecord.labelBytesMax)
 
         guard let weight = UInt16(exactly: message.weight), weight <= MemberLimits.weightMax else { throw .badMember }
         record.weight = weight
 
-        guard message.metadata.len <= MemberLimits.metadataBytesMax else { throw .badMember }
+        guard message.metadata.len <= MemberRecord.metadataBytesMax else { throw .badMember }
         record.metadata = Array(UnsafeRawBufferPointer(message.metadata))
 
         guard let versionLow = UInt16(exactly: message.version_low) else { throw .badMember }
