@@ -37,6 +37,6 @@ extension VoterDriver {
         }
         guard let batch else { return .none }
         let (result, _) = await replicator.finish(batch, from: other)
-        return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
+        return .pulled(finishedSlotCount: result.finishedSlotCount, nextBucket: result.nextBucket, bytes: result.receivedBytes)
     }
 }

@@ -60,7 +60,7 @@ struct RegionHealth {
 
     /// Returns how far the other region's databases may lag. After an outage, they may need as long to catch up as the outage lasted.
     func backlog(at now: WallTime) -> TimeSpan {
-        let length = min(lastOutage.length, DirtyBuckets.maxRepeatDelay)
+        let length = min(lastOutage.length, DirtyBuckets.repeatDelayMax)
         return now < lastOutage.ended + length ? length : .zero
     }
 }

@@ -109,7 +109,7 @@ package final class RegionLink: Sendable {
         let now = now
         return state.withLock { state in
             let oldestChange = state.outbox.oldest?.time
-            let oldest = [oldestChange, state.dirtyBuckets.oldest].compactMap(\.self).min()
+            let oldest = [oldestChange, state.dirtyBuckets.dirtySince].compactMap(\.self).min()
             let lag = max(.zero, now - (oldest ?? now))
             return Status(name: name, isReachable: !state.health.isDown, lag: lag, waiting: state.outbox.count)
         }

@@ -77,7 +77,10 @@ import Testing
         let request = PullRequest(slots: [slot], bucket: 0)
         let exchange = try target.exchange
         let page = try #require(try source.exchange.transferBatch(request, withExpired: true))
-        #expect(page.withUnsafeBytes { exchange.apply($0, request: request, modes: [slot: .replace(keepingSince: .max)]) }?.slots == 1)
+        #expect(
+            page.withUnsafeBytes { exchange.apply($0, request: request, modes: [slot: .replace(keepingSince: .max)]) }?.finishedSlotCount
+                == 1
+        )
         #expect(target.apply(1, in: target.products, at: 50) == .discarded)
         #expect(target.apply(1, in: target.sessions, at: 50) == .stored)
     }

@@ -60,7 +60,7 @@ import Testing
                 now: Fixture.now
             )
             let result = try page.withUnsafeBytes { try target.store.merge($0, request: pull, isPossiblyStale: true, context) }
-            #expect(result.refused == 0)
+            #expect(result.rejectedCount == 0)
             #expect(target.storedInfo(fresh) != nil)
             #expect(target.storedInfo(key) == (withExpired ? source.storedInfo(key) : nil))
             #expect(target.knownStamp(key) == Fixture.stamp(-2_000), "an older copy is refused in both cases")

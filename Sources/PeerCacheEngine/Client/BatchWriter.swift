@@ -329,7 +329,7 @@ package final class BatchWriter: Sendable {
             guard body.count + pair.byteCount < Self.requestBytesLimit else { break }
             let value = pair.value ?? ByteBuffer()
             pair.key.withView { key in
-                value.withUnsafeReadableBytes { valueBytes in WirePairs.append(key.bytes, valueBytes, to: &body) }
+                value.withUnsafeReadableBytes { valueBytes in WirePairs.append(key: key.bytes, value: valueBytes, to: &body) }
             }
             nearCache.dropNear(pair.key, below: nil)
             pairCount += 1

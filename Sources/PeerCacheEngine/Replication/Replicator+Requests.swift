@@ -100,17 +100,18 @@ extension Replicator {
                 cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
         }
-        return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
+        return isComplete
+            ? .pulled(finishedSlotCount: result.finishedSlotCount, nextBucket: result.nextBucket, bytes: result.receivedBytes) : .none
     }
 
     /// Fetches the values that were too large for a transfer batch, and then raises the watermarks of their buckets.
     package func finish(_ batch: TransferBatchResult, from other: PeerID) async -> (TransferBatchResult, isComplete: Bool) {
         var result = batch
         var isComplete = true
-        cluster.counters.add(.bytesPulled, UInt64(result.bytes))
+        cluster.counters.add(.bytesPulled, UInt64(result.receivedBytes))
         for deferred in result.deferred {
             if let bytes = await fetch(deferred, from: other) {
-                result.bytes += bytes
+                result.receivedBytes += bytes
             } else {
                 isComplete = false
             }
@@ -227,11 +228,11 @@ extension Replicator {
         }
         coherence.repaired(slot)
         guard let result else { return .none }
-        cluster.counters.add(.bytesPulled, UInt64(result.bytes))
+        cluster.counters.add(.bytesPulled, UInt64(result.receivedBytes))
         guard allSent else { return .none }
         cluster.counters.add(.bucketsRepaired)
 
-        var bytes = result.bytes
+        var bytes = result.receivedBytes
         var isComplete = true
         for deferred in result.deferred {
             if let fetchedBytes = await fetch(deferred, from: other) {

@@ -23,7 +23,7 @@ struct BatchItems: Sendable {
     mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.NearCacheMetadata?) {
         let tagByteCount = metadata?.tags.bytes.count ?? 0
         if bytes.count + value.count + tagByteCount <= Self.bytesMax {
-            WireItems.append(index, value, metadata, to: &bytes)
+            WireItems.append(index: index, value: value, metadata: metadata, to: &bytes)
         }
     }
 

@@ -1,7 +1,7 @@
 /// Lets the near cache detect lost invalidations from one owner. An owner numbers the invalidations that it sends to each peer.
 package struct InvalidationSequence: Sendable {
     /// The highest number seen so far. It is `nil` until the owner sends its first value, because nothing can be invalidated before then.
-    private var last: UInt64?
+    private var highestNumber: UInt64?
 
     package init() {}
 
@@ -15,11 +15,11 @@ package struct InvalidationSequence: Sendable {
         advance(to: number) == 0
     }
 
-    /// Raises `last` to `number` and returns the increase. A lower number is ignored, because it only means that a message was delayed.
+    /// Raises `highestNumber` to `number` and returns the increase. A lower number is ignored, because it only means that a message was delayed.
     private mutating func advance(to number: UInt64) -> UInt64 {
-        let previous = last ?? number
+        let previous = highestNumber ?? number
         let highest = max(previous, number)
-        last = highest
+        highestNumber = highest
         return highest - previous
     }
 }

@@ -23,7 +23,7 @@ package struct NearLease: Sendable {
     private var activeUntil = MonotonicTime.zero
     /// The time at which the latest renewal was sent.
     private var sentAt: MonotonicTime?
-    private var isWaiting = false
+    private var isRenewalInFlight = false
 
     // The reads to report in the next renewal.
     private var reads: [NearRenewal.Reads] = []
@@ -54,14 +54,14 @@ package struct NearLease: Sendable {
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
     /// - Parameter interval: The time between two renewals.
     package mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
-        guard !isWaiting, now < activeUntil else { return nil }
+        guard !isRenewalInFlight, now < activeUntil else { return nil }
         // A full renewal is sent early.
         if !isFull, let sentAt, now < sentAt + interval {
             return nil
         }
 
         let renewal = NearRenewal(position: position, reads: reads)
-        isWaiting = true
+        isRenewalInFlight = true
         sentAt = now
         reads = []
         readCount = 0
@@ -76,8 +76,8 @@ package struct NearLease: Sendable {
     }
 
     package mutating func finish(_ outcome: Outcome) {
-        guard isWaiting, let sentAt else { return }
-        isWaiting = false
+        guard isRenewalInFlight, let sentAt else { return }
+        isRenewalInFlight = false
         switch outcome {
         case .confirmed(let position):
             confirmedAt = sentAt

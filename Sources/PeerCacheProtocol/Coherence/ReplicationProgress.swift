@@ -6,10 +6,10 @@ package struct ReplicationProgress: Sendable {
     /// The replicas have all writes up to this clock reading.
     package private(set) var replicatedThrough = ClockReading.zero
     /// The clock reading at which the running round began, or `nil` if no round is running.
-    private var round: ClockReading?
-    // `writers` and `sent` are double-buffered. New writes go into one buffer, while the running round checks the other.
+    private var roundStart: ClockReading?
+    // `unfinishedWriteCounts` and `sent` are double-buffered. New writes go into one buffer, while the running round checks the other.
     /// The number of unfinished writes.
-    private var writers = [0, 0]
+    private var unfinishedWriteCounts = [0, 0]
     /// For each replica, the slots of the writes that were sent to it.
     private var sent: [[PeerID: SlotSet]] = [[:], [:]]
     /// The buffer that receives new writes.
@@ -26,7 +26,7 @@ package struct ReplicationProgress: Sendable {
     /// Registers a write. Call this before creating the write's stamp, and always call ``endWrite(_:)`` afterwards.
     /// - Returns: The index to pass to ``willSend(_:slot:to:)`` and to ``endWrite(_:)``.
     package mutating func beginWrite() -> Int {
-        writers[bufferIndex] += 1
+        unfinishedWriteCounts[bufferIndex] += 1
         return bufferIndex
     }
 
@@ -39,29 +39,29 @@ package struct ReplicationProgress: Sendable {
 
     /// Records that the write has been sent. Any message sent from now on reaches the replicas after the write.
     package mutating func endWrite(_ bufferIndex: Int) {
-        writers[bufferIndex] -= 1
+        unfinishedWriteCounts[bufferIndex] -= 1
     }
 
     /// Begins a round, unless one is running or there is nothing to confirm.
     /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
     package mutating func beginRound(clock: ClockReading) {
-        guard round == nil else { return }
-        let hasNewWrites = writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty
+        guard roundStart == nil else { return }
+        let hasNewWrites = unfinishedWriteCounts[bufferIndex] > 0 || !sent[bufferIndex].isEmpty
         guard hasNewWrites || didLastRoundFail else { return }
 
-        round = clock
+        roundStart = clock
         bufferIndex = roundBufferIndex  // This swaps the buffers.
     }
 
     /// Resets the progress when earlier clock readings have become invalid.
     package mutating func reset() {
         replicatedThrough = .zero
-        round = nil
+        roundStart = nil
     }
 
     /// The replicas and slots to confirm in this round. `nil` if no round is running, or if the round still has unsent writes.
     package var sentInRound: [(replica: PeerID, slots: SlotSet)]? {
-        guard round != nil, writers[roundBufferIndex] == 0 else { return nil }
+        guard roundStart != nil, unfinishedWriteCounts[roundBufferIndex] == 0 else { return nil }
         let inReplicaOrder = sent[roundBufferIndex].sorted { $0.key < $1.key }
         return inReplicaOrder.map { (replica: $0.key, slots: $0.value) }
     }
@@ -91,11 +91,11 @@ package struct ReplicationProgress: Sendable {
     /// - Parameter hasUnreportedMisses: Whether a replica has missed an earlier write and has not been notified yet.
     package mutating func endRound(hasUnreportedMisses: Bool) {
         didLastRoundFail = isRoundIncomplete || hasUnreportedMisses
-        if !didLastRoundFail, let round {
-            replicatedThrough = round
+        if !didLastRoundFail, let roundStart {
+            replicatedThrough = roundStart
         }
         isRoundIncomplete = false
-        round = nil
+        roundStart = nil
         sent[roundBufferIndex] = [:]
     }
 }

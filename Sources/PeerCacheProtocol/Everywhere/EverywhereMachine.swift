@@ -27,7 +27,7 @@ package struct EverywhereMachine: Sendable {
     /// The longest time that a new reload waits for the previous reload to finish. All reloads that arrive meanwhile share one load.
     static let reloadDelay = TimeSpan.seconds(1)
     /// Bounds the loads that pile up while the data source hangs.
-    static let runningMax = 8
+    static let runningLoadsMax = 8
     /// The leader's loader may fail, so the other members load too. Each waits this much longer than the previous member in the ranking.
     static let leaderFallbackDelay = TimeSpan.seconds(10)
 
@@ -171,7 +171,7 @@ package struct EverywhereMachine: Sendable {
         let hasRecentLoad = loads.contains { load in
             load.kind != .refresh && now.monotonic - load.start < Self.reloadDelay
         }
-        guard loads.count < Self.runningMax, !hasRecentLoad else { return nil }
+        guard loads.count < Self.runningLoadsMax, !hasRecentLoad else { return nil }
         if awaitedLoad > lastStartedLoad {
             return .reload
         }

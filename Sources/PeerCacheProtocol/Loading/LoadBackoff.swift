@@ -8,9 +8,9 @@ package struct LoadBackoff: Sendable {
         var length: Duration
     }
 
-    /// The length of the first pause. Each further failure doubles it, up to ``longest``.
-    package static let first = Duration.seconds(1)
-    package static let longest = Duration.seconds(30)
+    /// The length of the first pause. Each further failure doubles it, up to ``pauseMax``.
+    package static let pauseMin = Duration.seconds(1)
+    package static let pauseMax = Duration.seconds(30)
     /// How often `recent` replaces `previous`. A pause must be remembered after it ends, so that the key's next failure can double it.
     private static let generationLength = Duration.seconds(60)
     /// The maximum number of keys per generation.
@@ -33,9 +33,9 @@ package struct LoadBackoff: Sendable {
 
     package mutating func failed(_ key: UInt64, at now: Instant) {
         guard recent.count < Self.countMax || recent[key] != nil else { return }
-        var length = Self.first
+        var length = Self.pauseMin
         if let last = lastPause(of: key) {
-            length = min(last.length * 2, Self.longest)
+            length = min(last.length * 2, Self.pauseMax)
         }
         recent[key] = Pause(end: now + length, length: length)
     }

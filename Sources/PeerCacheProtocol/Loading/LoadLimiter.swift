@@ -10,47 +10,47 @@ package struct LoadLimiter: Sendable {
         batch > 1 ? WireLimits.keysMax : maxConcurrency
     }
 
-    private let count: Int
+    private let keyCount: Int
     private let maxConcurrency: Int
     /// The first key that has not been started yet.
-    private var next = 0
+    private var nextKey = 0
     /// The keys to retry, after all other keys have been started.
-    private var refused: [Int] = []
+    private var rejectedKeys: [Int] = []
     /// The current limit. It drops when a load is rejected, and rises by one with each load that finishes.
     private var concurrency: Int
-    private var running = 0
+    private var runningCount = 0
 
     package init(count: Int, batch: Int = 1) {
-        self.count = count
+        keyCount = count
         maxConcurrency = Self.concurrency(batch: batch)
         concurrency = maxConcurrency
     }
 
     /// Returns the next key to load, or `nil` if none can start until a running load finishes.
     package mutating func start() -> Int? {
-        guard running < concurrency, remainingCount > 0 else { return nil }
-        running += 1
-        guard next < count else { return refused.removeLast() }
-        let key = next
-        next += 1
+        guard runningCount < concurrency, remainingCount > 0 else { return nil }
+        runningCount += 1
+        guard nextKey < keyCount else { return rejectedKeys.removeLast() }
+        let key = nextKey
+        nextKey += 1
         return key
     }
 
     /// Records that a load has finished.
     package mutating func ended() {
-        running -= 1
+        runningCount -= 1
         concurrency = min(maxConcurrency, concurrency + 1)
     }
 
     /// Records that a load was rejected. No further load starts until a running one finishes.
     package mutating func ended(refused key: Int) {
-        running -= 1
-        concurrency = running
-        refused.append(key)
+        runningCount -= 1
+        concurrency = runningCount
+        rejectedKeys.append(key)
     }
 
-    package var isIdle: Bool { running == 0 }
+    package var isIdle: Bool { runningCount == 0 }
 
     /// The number of keys that are neither loaded nor loading.
-    package var remainingCount: Int { count - next + refused.count }
+    package var remainingCount: Int { keyCount - nextKey + rejectedKeys.count }
 }

@@ -60,7 +60,7 @@ package struct CallerOperation: Sendable {
     /// The time within which most clusters replace an owner that was killed.
     private static let typicalFailover = TimeSpan.milliseconds(300)
     /// The maximum number of unanswered attempts per write. There is a limit because the write itself may be crashing the owners.
-    private static let maxUnanswered = 3
+    private static let unansweredWritesMax = 3
     /// The shortest delay before a refused request is retried. A takeover usually fetches the slot within one round trip.
     private static let takeoverBackoffMin = TimeSpan.milliseconds(2)
     /// The shortest delay if the placements differ, because the peers must first synchronize their member lists.
@@ -76,8 +76,8 @@ package struct CallerOperation: Sendable {
     /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
     private var stepAfterTimeout: Step?
     private var lastFailure = TransportFailure.unreachable
-    private var hasRetried = false
-    private var hasWaited = false
+    private var hasRetriedRead = false
+    private var hasWaitedAfterMiss = false
     private var wasTooLate = false
     private var unansweredWrites = 0
 
@@ -128,22 +128,22 @@ package struct CallerOperation: Sendable {
             }
             return nextAfterUnansweredWrite(to: target, now: now)
         case .missedAtReplicas(let wasOwnerConnected):
-            guard wasOwnerConnected, !hasWaited, hasTime else { return .load }
-            hasWaited = true
+            guard wasOwnerConnected, !hasWaitedAfterMiss, hasTime else { return .load }
+            hasWaitedAfterMiss = true
             return waitForOwnerAfterMiss(now: now)
         }
     }
 
     private mutating func nextAfterUnansweredRead(from target: PeerID, now: MonotonicTime) -> Step {
-        guard lastFailure != .timedOut, !hasRetried, now < deadline else { return .readReplicas(of: target) }
-        hasRetried = true
+        guard lastFailure != .timedOut, !hasRetriedRead, now < deadline else { return .readReplicas(of: target) }
+        hasRetriedRead = true
         // Retry the read once, because a new connection to the owner may already exist.
         return wait(for: target, atMost: .zero, now: now, otherwise: .readReplicas(of: target))
     }
 
     private mutating func nextAfterUnansweredWrite(to target: PeerID, now: MonotonicTime) -> Step {
-        let unansweredMax = kind == .update ? 1 : Self.maxUnanswered
-        guard now < deadline, unansweredWrites < unansweredMax else { return .fail }
+        let attemptsMax = kind == .update ? 1 : Self.unansweredWritesMax
+        guard now < deadline, unansweredWrites < attemptsMax else { return .fail }
         // After a timeout the old connection may still be open, so wait only for a new placement.
         let reconnectingPeer = lastFailure == .timedOut ? nil : target
         return wait(for: reconnectingPeer, atMost: .max, now: now, otherwise: .fail)

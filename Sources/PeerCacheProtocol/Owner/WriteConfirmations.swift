@@ -29,23 +29,25 @@ package struct WriteConfirmations: Sendable {
         }
     }
 
-    private var needed: Int
-    private var pending: Int
+    /// The number of confirmations that are still missing.
+    private var neededCount: Int
+    /// The number of replicas that have not responded yet.
+    private var pendingCount: Int
 
     package init(needed: Int, replicas: Int) {
-        self.needed = needed
-        pending = replicas
+        neededCount = needed
+        pendingCount = replicas
     }
 
-    package var isConfirmed: Bool { needed <= 0 }
+    package var isConfirmed: Bool { neededCount <= 0 }
 
-    package var isFinished: Bool { isConfirmed || pending <= 0 }
+    package var isFinished: Bool { isConfirmed || pendingCount <= 0 }
 
     /// Records that a replica has responded, or that its request has failed.
     package mutating func record(isConfirmed: Bool) {
-        pending -= 1
+        pendingCount -= 1
         if isConfirmed {
-            needed -= 1
+            neededCount -= 1
         }
     }
 }

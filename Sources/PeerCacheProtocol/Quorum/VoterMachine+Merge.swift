@@ -41,17 +41,17 @@ extension VoterMachine {
         guard sources[peer]?.call == id else { return }
         sources.change(peer) { $0.call = nil }
 
-        guard case .pulled(let count, let next, _) = response else {
+        guard case .pulled(let finishedSlotCount, let nextBucket, _) = response else {
             delayNextPull(from: peer)
             return
         }
-        let madeProgress = sources.change(peer) { $0.finish(request, count: count, next: next) }
+        let madeProgress = sources.change(peer) { $0.finish(request, finishedSlotCount: finishedSlotCount, nextBucket: nextBucket) }
         guard madeProgress == true else {
             delayNextPull(from: peer)
             return
         }
 
-        finishFetching(request.slots.prefix(count))
+        finishFetching(request.slots.prefix(finishedSlotCount))
     }
 
     private mutating func delayNextPull(from peer: PeerID) {

@@ -23,8 +23,8 @@ extension VoterMachine {
         case sealed(SealResponse)
         /// The peer has a different placement.
         case placementMismatch
-        /// The transfer batch has been applied.
-        case pulled(slots: Int, next: Int, bytes: Int)
+        /// The transfer batch has been applied. The values come from its ``TransferBatchResult``.
+        case pulled(finishedSlotCount: Int, nextBucket: Int, bytes: Int)
         /// The call failed, or the response was unusable.
         case none
     }

@@ -79,7 +79,7 @@ extension VoterMachine {
 
     mutating func sendSeals(_ effects: inout [Effect]) {
         for peer in pendingSeals.keys {
-            if let retryTime = retryAt[peer], now < retryTime {
+            if let retryTime = sealRetryAt[peer], now < retryTime {
                 continue
             }
             // Wait for the peer's pending response. Any response can change the lists, and one later seal can cover many such changes.
@@ -96,7 +96,7 @@ extension VoterMachine {
                 call(.seal(seal), of: peer, as: .seal(peer, set), &effects)
             }
             pendingSeals[peer] = nil
-            retryAt[peer] = nil
+            sealRetryAt[peer] = nil
         }
     }
 
@@ -117,7 +117,7 @@ extension VoterMachine {
             for slot in slots.slots where !voting.contains(slot) {
                 pendingSeals.insert(slot, for: peer)
             }
-            retryAt[peer] = now + configuration.retryAfter
+            sealRetryAt[peer] = now + configuration.retryAfter
             return
         }
 
@@ -160,7 +160,7 @@ extension VoterMachine {
                 guard lists[slot.index].hasRoom(for: open.list, limit: configuration.listsMax) else {
                     responses.change(peer) { $0.sealed.remove(slot) }
                     pendingSeals.insert(slot, for: peer)
-                    retryAt[peer] = now + configuration.retryAfter
+                    sealRetryAt[peer] = now + configuration.retryAfter
                     continue
                 }
                 slotsWithLists.insert(slot)

@@ -49,7 +49,7 @@ package struct VoterMachine: Sendable {
     /// The lowest ``PeerResponses/since`` of all peers.
     var minSince = ClockReading.max
     var pendingSeals = SortedMap<PeerID, SlotSet>()
-    var retryAt = SortedMap<PeerID, Instant>()
+    var sealRetryAt = SortedMap<PeerID, Instant>()
     var resealAt: Instant?
     var resealCount = 0
     /// Whether `voterWaitTime` has passed under this placement, so that this peer no longer waits for every voter to respond.
@@ -215,7 +215,7 @@ package struct VoterMachine: Sendable {
         responses = SortedMap()
         latestVotes = [ClockReading](repeating: .zero, count: configuration.slotRange.upperBound)
         minSince = .max
-        retryAt = SortedMap()
+        sealRetryAt = SortedMap()
         pendingSeals = SortedMap()
 
         calls = [:]

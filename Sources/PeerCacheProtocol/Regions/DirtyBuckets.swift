@@ -20,7 +20,7 @@ package struct DirtyBuckets: Sendable {
     }
 
     /// A bucket's second invalidation waits longer if its first invalidation was late. This is the limit on that wait.
-    package static let maxRepeatDelay = TimeSpan.seconds(600)
+    package static let repeatDelayMax = TimeSpan.seconds(600)
 
     /// The buckets that wait for their first invalidation.
     private var pending = BucketSet()
@@ -33,7 +33,7 @@ package struct DirtyBuckets: Sendable {
     package init() {}
 
     /// The time at which the oldest dirty bucket was added, or `nil` if no bucket is dirty (see ``isDirty(_:)``).
-    package var oldest: WallTime? {
+    package var dirtySince: WallTime? {
         if let inFlight, !inFlight.first.isEmpty {
             return inFlight.dirtySince
         }
@@ -103,7 +103,7 @@ package struct DirtyBuckets: Sendable {
         if buckets.isEmpty {
             return
         }
-        let time = now + max(lag, min(delay, Self.maxRepeatDelay))
+        let time = now + max(lag, min(delay, Self.repeatDelayMax))
         // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
         if nextRepeat.buckets.isEmpty || time == nextRepeat.dueAt {
             nextRepeat.dueAt = time

@@ -101,13 +101,13 @@ package struct BatchContext {
 
     /// Returns the bucket's entries that this peer should store, oldest first. An entry may expire or be evicted as soon as it is stored,
     /// which raises the watermark. If older entries came after it, the watermark would reject them.
-    func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [BatchEntry] {
+    func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], rejectedCount: inout Int) -> [BatchEntry] {
         let oldestFirst = bucket.entries.sorted { $0.stamp < $1.stamp }
         return oldestFirst.compactMap { entry in
             guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
             let id = KeyID(hash: hash(cache, entry.key), cache: cache)
             guard id.bucket == bucket.index, accepts(entry.stamp) else {
-                refused += 1
+                rejectedCount += 1
                 return nil
             }
             return BatchEntry(entry: entry, id: id)

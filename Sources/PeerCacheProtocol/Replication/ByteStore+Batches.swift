@@ -6,9 +6,9 @@ extension ByteStore {
     /// Entries with a longer time to live are discarded, because computing their expiry could overflow.
     private static let ttlLimit = TimeToLive(milliseconds: 1 << 62)
 
-    /// The point at which a batch ends. See ``TransferBatchResult/slots`` and ``TransferBatchResult/next``.
+    /// The point at which a batch ends. The properties mean the same as in ``TransferBatchResult``.
     private struct BatchEnd {
-        var finishedSlots: Int
+        var finishedSlotCount: Int
         var nextBucket = 0
     }
 
@@ -34,10 +34,10 @@ extension ByteStore {
         // are sent only if the requester asked for expired values.
         var watermarks: [([UInt8], Stamp)] = []
         if withExpired, batch.hasWatermarks {
-            let includedSlots = request.slots.prefix(end.finishedSlots + 1)
+            let includedSlots = request.slots.prefix(end.finishedSlotCount + 1)
             watermarks = cacheWatermarks(of: includedSlots).map { (name($0.cache), $0.stamp) }
         }
-        return batch.finish(slots: end.finishedSlots, next: end.nextBucket, watermarks: watermarks)
+        return batch.finish(finishedSlotCount: end.finishedSlotCount, nextBucket: end.nextBucket, watermarks: watermarks)
     }
 
     /// Adds buckets until the batch is full or the request is complete. Returns `nil` if the store lacks the first requested slot.
@@ -53,22 +53,22 @@ extension ByteStore {
         for (position, slot) in request.slots.enumerated() {
             while bucket < BucketIndex.perSlot {
                 if batch.isFull {
-                    return BatchEnd(finishedSlots: position, nextBucket: bucket)
+                    return BatchEnd(finishedSlotCount: position, nextBucket: bucket)
                 }
                 if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
                     let isStored = add(index, to: &batch, now: now, withExpired: withExpired, since: since, name: name)
                     guard isStored else {
-                        return position == 0 ? nil : BatchEnd(finishedSlots: position)
+                        return position == 0 ? nil : BatchEnd(finishedSlotCount: position)
                     }
                 }
                 if request.isBucketOnly {
-                    return BatchEnd(finishedSlots: 1)
+                    return BatchEnd(finishedSlotCount: 1)
                 }
                 bucket += 1
             }
             bucket = 0
         }
-        return BatchEnd(finishedSlots: request.slots.count)
+        return BatchEnd(finishedSlotCount: request.slots.count)
     }
 
     /// Adds one bucket's entries and watermarks to a batch. Returns `false` if the store lacks the bucket's slot.
@@ -89,7 +89,7 @@ extension ByteStore {
             cacheWatermark: { cache, stamp in cacheWatermarks.append((cache, stamp)) }
         ) { id, key, info, value in
             if info.stamp.clock >= since {
-                batch.add(id.cache, key, value, info) { name(id.cache) }
+                batch.add(cache: id.cache, key: key, content: value, info: info) { name(id.cache) }
             }
         }
         guard let bucketWatermark else { return false }
@@ -144,7 +144,7 @@ extension ByteStore {
         isPossiblyStale: Bool,
         _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
-        var result = TransferBatchResult(bytes: batch.count)
+        var result = TransferBatchResult(receivedBytes: batch.count)
         let requestedSlots = Set(request.slots.map(\.index))  // Used only for lookups.
         // All buckets of a batch share one list of cache names, so it is resolved only once.
         var resolvedCaches: [CacheIndex?]?
@@ -154,13 +154,13 @@ extension ByteStore {
 
             let slot = Slot(containing: bucket.index)
             guard requestedSlots.contains(slot.index), context.accepts(bucket) else {
-                result.refused += 1
+                result.rejectedCount += 1
                 return
             }
             merge(bucket, caches: caches, isPossiblyStale: isPossiblyStale, context, &result)
         }
-        result.slots = end.slots
-        result.next = end.next
+        result.finishedSlotCount = end.finishedSlotCount
+        result.nextBucket = end.nextBucket
         return result
     }
 
@@ -179,7 +179,7 @@ extension ByteStore {
         }
 
         let deferredBefore = result.deferred.count
-        let entries = context.entries(bucket, caches, refused: &result.refused)
+        let entries = context.entries(bucket, caches, rejectedCount: &result.rejectedCount)
         for received in entries {
             merge(received, context, &result)
         }
@@ -261,17 +261,17 @@ extension ByteStore {
         _ context: BatchContext,
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> TransferBatchResult {
-        var result = TransferBatchResult(bytes: batch.count)
+        var result = TransferBatchResult(receivedBytes: batch.count)
         var remoteEntries: [OwnedKey: WriteOrder] = [:]  // Used only for lookups.
         var bucketWatermark = Stamp.zero
         _ = try PayloadDecoder.transferBatch(batch) { found, cacheNames in
             guard found.index == bucket else {
-                result.refused += 1
+                result.rejectedCount += 1
                 return
             }
             bucketWatermark = found.watermark
             let caches = cacheNames.map(context.cache)
-            for received in context.entries(found, caches, refused: &result.refused) {
+            for received in context.entries(found, caches, rejectedCount: &result.rejectedCount) {
                 let version = sourceVersion(received.entry.value, received.id.cache)
                 remoteEntries[received.ownedKey] = WriteOrder(version: version, stamp: received.entry.stamp)
                 merge(received, context, &result)

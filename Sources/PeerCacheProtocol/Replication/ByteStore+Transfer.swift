@@ -34,7 +34,7 @@ extension ByteStore {
         isReloadable: (CacheIndex) -> Bool,
         _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
-        var result = TransferBatchResult(bytes: batch.count)
+        var result = TransferBatchResult(receivedBytes: batch.count)
         // All buckets of a batch share one list of cache names and one list of watermark limits, so each is resolved only once.
         var resolvedCaches: [CacheIndex?]?
         var watermarkLimits: [CacheIndex: Stamp] = [:]
@@ -49,13 +49,13 @@ extension ByteStore {
 
             guard let mode = modes[Slot(containing: bucket.index)] else { return }
             guard context.accepts(bucket) else {
-                result.refused += 1
+                result.rejectedCount += 1
                 return
             }
             let received = ReceivedBucket(
                 index: bucket.index,
                 mode: mode,
-                entries: context.entries(bucket, caches, refused: &result.refused),
+                entries: context.entries(bucket, caches, rejectedCount: &result.rejectedCount),
                 watermark: bucket.watermark,
                 cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits)
             )
@@ -65,14 +65,14 @@ extension ByteStore {
                 merge(received, isReloadable: isReloadable, context, &result)
             }
         }
-        result.slots = end.slots
-        result.next = end.next
+        result.finishedSlotCount = end.finishedSlotCount
+        result.nextBucket = end.nextBucket
 
         // The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
-        for (position, slot) in request.slots.enumerated() where position <= end.slots {
+        for (position, slot) in request.slots.enumerated() where position <= end.finishedSlotCount {
             guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
             let firstBucket = position == 0 ? request.bucket : 0
-            let endBucket = position == end.slots ? end.next : BucketIndex.perSlot
+            let endBucket = position == end.finishedSlotCount ? end.nextBucket : BucketIndex.perSlot
             let covered = BucketIndex.all(of: slot).prefix(endBucket).dropFirst(firstBucket)
             for bucket in covered where !listed.contains(bucket) {
                 discardEntries(replacedBy: ReceivedBucket(index: bucket, mode: mode), isReloadable: isReloadable, context)

@@ -34,7 +34,7 @@ package struct OwnershipLease: Sendable {
     }
 
     /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
-    package static let maxVoters = 15
+    package static let votersMax = 15
     /// Longer durations and suspensions are clamped, so that a time in the distant past or future stays far from the present.
     private static let durationMax = TimeSpan.max / 4
     private static let suspensionMax = TimeSpan.max / 8
@@ -109,7 +109,7 @@ package struct OwnershipLease: Sendable {
         handledGeneration = change.generation
     }
 
-    package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
+    package var voters: [PeerID] { members.keys.prefix(Self.votersMax).filter { $0 != me } }
 
     /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. The duration counts only the time since this
     /// peer's last pause.
@@ -261,7 +261,7 @@ package struct OwnershipLease: Sendable {
     /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
     private var majorityRenewedAt: MonotonicTime {
         // Each vote has a weight of two. The voter with the lowest ID has one more, which breaks a tie.
-        let votes = members.values.prefix(Self.maxVoters).enumerated().map { position, voter in
+        let votes = members.values.prefix(Self.votersMax).enumerated().map { position, voter in
             (time: voter.renewedAt, weight: position == 0 ? 3 : 2)
         }
         let halfOfAllWeight = votes.count

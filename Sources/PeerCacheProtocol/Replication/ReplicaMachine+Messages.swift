@@ -40,8 +40,8 @@ extension ReplicaMachine {
         case reported(SlotReport)
         /// The member has a different placement.
         case placementMismatch
-        /// A batch has been applied. The first `slots` requested slots are now complete. The following slot resumes at bucket `next`.
-        case pulled(slots: Int, next: Int, bytes: Int)
+        /// A batch has been applied. The values come from its ``TransferBatchResult``.
+        case pulled(finishedSlotCount: Int, nextBucket: Int, bytes: Int)
         /// The member no longer has a copy of the first requested slot.
         case noCopy
         case differ([BucketIndex])

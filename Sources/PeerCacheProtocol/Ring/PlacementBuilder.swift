@@ -56,7 +56,7 @@ struct PlacementBuilder: ~Copyable {
     /// The load bound, as a percentage of a peer's fair share.
     static let loadPercentMax = 105
     /// Limits the search for swaps at one rank to a few passes over all slots.
-    private static let maxSwapBudget = 4 * Slot.count
+    private static let swapBudgetMax = 4 * Slot.count
 
     /// - Parameter members: At most 65,535 members, sorted by ID and without duplicates.
     init(members: [PlacementMember], ranks: Int) {
@@ -138,7 +138,7 @@ struct PlacementBuilder: ~Copyable {
         }
         peersWithRoom = peers.count
         swapCursor = 0
-        swapBudget = Self.maxSwapBudget
+        swapBudget = Self.swapBudgetMax
 
         for slot in 0..<Slot.count {
             let peer = choose(slot, rank)

@@ -38,10 +38,10 @@ package struct BatchBuilder: ~Copyable {
     /// Adds an entry to the current bucket. `name` is called once for each cache.
     /// - Parameter content: The tags followed by the value, or `nil` if the value is too large for the batch.
     package mutating func add(
-        _ cache: CacheIndex,
-        _ key: UnsafeRawBufferPointer,
-        _ content: UnsafeRawBufferPointer?,
-        _ info: EntryInfo,
+        cache: CacheIndex,
+        key: UnsafeRawBufferPointer,
+        content: UnsafeRawBufferPointer?,
+        info: EntryInfo,
         name: () -> [UInt8]
     ) {
         var entry = makeEntry(cache, info.stamp, name: name)
@@ -119,14 +119,14 @@ package struct BatchBuilder: ~Copyable {
 
     /// Returns the encoded batch.
     /// - Parameters:
-    ///   - slots: The number of finished slots.
-    ///   - next: The bucket at which the first unfinished slot continues.
+    ///   - finishedSlotCount: The number of finished slots.
+    ///   - nextBucket: The bucket at which the first unfinished slot continues.
     ///   - watermarks: Per-cache watermarks. The receiver uses the lower of a cache's watermark and the bucket's watermark.
-    package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
+    package consuming func finish(finishedSlotCount: Int, nextBucket: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] message, arena in
-            message.slots = UInt32(slots)
-            message.next = UInt32(next)
+            message.slots = UInt32(finishedSlotCount)
+            message.next = UInt32(nextBucket)
             (message.n_caches, message.caches) = arena.repeated(cacheNames.map { arena.data($0) })
             (message.n_watermarks, message.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
         }

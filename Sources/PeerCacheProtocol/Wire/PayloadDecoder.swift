@@ -34,7 +34,7 @@ package enum PayloadDecoder {
     package static func transferBatch(
         _ bytes: UnsafeRawBufferPointer,
         _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
-    ) throws(WireError) -> (slots: Int, next: Int) {
+    ) throws(WireError) -> (finishedSlotCount: Int, nextBucket: Int) {
         try unpack(bytes, peercache__transfer_batch__init) { message throws(WireError) in
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
             let cacheNames = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)

@@ -139,10 +139,11 @@ package struct WireItems: Sequence, IteratorProtocol {
         bytes.append(littleEndian: Header(index: index, kind: .unloaded).packed)
     }
 
+    /// Appends the item for a value. `metadata` is `nil` if the value must not enter the near cache.
     package static func append(
-        _ index: Int,
-        _ value: UnsafeRawBufferPointer,
-        _ metadata: WireItem.NearCacheMetadata?,
+        index: Int,
+        value: UnsafeRawBufferPointer,
+        metadata: WireItem.NearCacheMetadata?,
         to bytes: inout [UInt8]
     ) {
         var header = Header(index: index, kind: .value, valueBytes: value.count)

@@ -20,7 +20,7 @@ package struct WirePairs: Sequence, IteratorProtocol {
         return (key, UnsafeRawBufferPointer(rebasing: bytes[start..<position]))
     }
 
-    package static func append(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, to bytes: inout [UInt8]) {
+    package static func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, to bytes: inout [UInt8]) {
         WireKeys.append(key, to: &bytes)
         bytes.append(littleEndian: UInt32(truncatingIfNeeded: value.count))
         bytes.append(contentsOf: value)

@@ -6,7 +6,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
     @usableFromInline
     package final class Storage: Sendable {
         /// The number of stripes. It is a power of two, so that a mask selects the stripe.
-        @inlinable static var stripes: Int { 16 }
+        @inlinable static var stripeCount: Int { 16 }
         /// The number of words per stripe.
         @usableFromInline let stride: Int
         // This is safe because the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
@@ -20,7 +20,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             let pairsPerStripe = (counterCount + wordsPerPair - 1) / wordsPerPair
             stride = pairsPerStripe * wordsPerPair
 
-            let count = stride * Self.stripes
+            let count = stride * Self.stripeCount
             let raw = UnsafeMutableRawPointer.allocate(byteCount: count * wordBytes, alignment: alignment)
             words = raw.bindMemory(to: Atomic<UInt64>.self, capacity: count)
             for index in 0..<count {
@@ -39,21 +39,21 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
         @discardableResult
         @inlinable
         package func add(at index: Int, _ count: UInt64) -> UInt64 {
-            let stripe = Int(truncatingIfNeeded: peercache_thread_number()) & (Self.stripes &- 1)
+            let stripe = Int(truncatingIfNeeded: peercache_thread_number()) & (Self.stripeCount &- 1)
             return words[stripe &* stride &+ index].wrappingAdd(count, ordering: .relaxed).newValue
         }
 
         /// Returns the counter's sum over all threads, in O(stripes).
         package func value(at index: Int) -> UInt64 {
             var sum: UInt64 = 0
-            for stripe in 0..<Self.stripes {
+            for stripe in 0..<Self.stripeCount {
                 sum &+= words[stripe * stride + index].load(ordering: .relaxed)
             }
             return sum
         }
 
         deinit {
-            words.deinitialize(count: stride * Self.stripes)
+            words.deinitialize(count: stride * Self.stripeCount)
             UnsafeMutableRawPointer(words).deallocate()
         }
     }

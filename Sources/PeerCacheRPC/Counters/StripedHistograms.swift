@@ -3,19 +3,19 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     package let buckets: DurationBuckets
     private let storage: StripedCounters<Series>.Storage
     /// The number of words per series: one count for each bucket, followed by the sum of the durations.
-    private let width: Int
+    private let wordsPerSeries: Int
 
     package init(_ buckets: DurationBuckets) {
         self.buckets = buckets
-        width = buckets.labels.count + 1
-        storage = StripedCounters<Series>.Storage(counterCount: width * Series.allCases.count)
+        wordsPerSeries = buckets.labels.count + 1
+        storage = StripedCounters<Series>.Storage(counterCount: wordsPerSeries * Series.allCases.count)
     }
 
     /// Records a duration. This costs two atomic additions and takes no lock.
     package func record(_ series: Series, duration: TimeSpan) {
-        let start = series.rawValue * width
+        let start = series.rawValue * wordsPerSeries
         storage.add(at: start + buckets.index(of: duration), 1)
-        let sumIndex = start + width - 1
+        let sumIndex = start + wordsPerSeries - 1
         storage.add(at: sumIndex, UInt64(clamping: duration.nanoseconds))
     }
 
@@ -26,8 +26,8 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
 
     /// Returns the totals of a series, in O(buckets × stripes).
     package func reading(_ series: Series) -> HistogramReading {
-        let start = series.rawValue * width
-        let sumIndex = start + width - 1
+        let start = series.rawValue * wordsPerSeries
+        let sumIndex = start + wordsPerSeries - 1
         let counts = (start..<sumIndex).map { storage.value(at: $0) }
         return HistogramReading(buckets: buckets, counts: counts, nanoseconds: storage.value(at: sumIndex))
     }

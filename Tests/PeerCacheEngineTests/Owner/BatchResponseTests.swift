@@ -68,7 +68,7 @@ import PeerCacheTestTraits
 
     private func item(_ index: Int, _ value: [UInt8]) -> [UInt8] {
         var bytes: [UInt8] = []
-        value.withUnsafeBytes { WireItems.append(index, $0, nil, to: &bytes) }
+        value.withUnsafeBytes { WireItems.append(index: index, value: $0, metadata: nil, to: &bytes) }
         return bytes
     }
 

@@ -44,7 +44,7 @@ import PeerCacheTestTraits
                         let answer = SealResponse(voting: isFirst ? SlotSet() : seal.slots)
                         machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
                     case .pull(let pull):
-                        let answer = VoterMachine.Response.pulled(slots: pull.slots.count, next: 0, bytes: 0)
+                        let answer = VoterMachine.Response.pulled(finishedSlotCount: pull.slots.count, nextBucket: 0, bytes: 0)
                         machine.handle(.answered(id, answer), now: now, into: &effects)
                     }
                 }

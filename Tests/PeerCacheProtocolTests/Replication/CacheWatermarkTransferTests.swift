@@ -61,7 +61,7 @@ import Testing
             now: StoreFixture.now
         )
         let result = try page.withUnsafeBytes { try target.store.merge($0, request: request, isPossiblyStale: true, context) }
-        #expect(result.refused == 0)
+        #expect(result.rejectedCount == 0)
     }
 
     /// The source's eviction watermark rises before the source starts fetching the cache `few`. Only entries of other caches can have

@@ -130,7 +130,7 @@ struct MachineCluster {
             guard machines[call.to].digest == digest else { return .placementMismatch }
             let modes = machines[call.from].batchModes(of: call.id)
             pages.append(Batch(from: call.to, to: call.from, slots: request.slots, modes: modes))
-            return .pulled(slots: request.slots.count, next: 0, bytes: 100)
+            return .pulled(finishedSlotCount: request.slots.count, nextBucket: 0, bytes: 100)
         case .compare:
             return .differ([])
         case .repair:

@@ -161,7 +161,7 @@ import PeerCacheTestTraits
     }
 
     @Test func largeClusterHasBoundedVoters() {
-        #expect(joined(100, of: 100).voters.count == OwnershipLease.maxVoters)
+        #expect(joined(100, of: 100).voters.count == OwnershipLease.votersMax)
     }
 
     @Test func suspensionEndsLease() {

@@ -291,7 +291,7 @@ import PeerCacheTestTraits
         #expect(!cluster.machines[1].batchModes(of: call.id).isEmpty)
         try cluster.setPlacement([0, 1])
         #expect(cluster.machines[1].batchModes(of: call.id).isEmpty)
-        cluster.handle(.answered(call.id, .pulled(slots: PullRequest.slotsMax, next: 0, bytes: 1)), at: 1)
+        cluster.handle(.answered(call.id, .pulled(finishedSlotCount: PullRequest.slotsMax, nextBucket: 0, bytes: 1)), at: 1)
         #expect(cluster.servedCount(at: 1) == 0)
     }
 

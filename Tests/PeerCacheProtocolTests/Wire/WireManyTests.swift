@@ -35,7 +35,7 @@ import Testing
         var bytes: [UInt8] = []
         for item in items {
             if let value = item.value {
-                value.withUnsafeBytes { WireItems.append(item.index, $0, item.metadata, to: &bytes) }
+                value.withUnsafeBytes { WireItems.append(index: item.index, value: $0, metadata: item.metadata, to: &bytes) }
             } else {
                 WireItems.append(absent: item.index, to: &bytes)
             }

@@ -183,7 +183,7 @@ struct SlotsFuzz {
             if random.next() % 8 == 0 {
                 answer = .noCopy
             } else if let result = page(pull, modes[Int(random.next() % 4)], &random, local, other) {
-                answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
+                answer = .pulled(finishedSlotCount: result.finishedSlotCount, nextBucket: result.nextBucket, bytes: result.receivedBytes)
             }
         case .compare(let buckets):
             let reply = buckets.prefix(Int(random.next() % 600)) + [BucketIndex(hash: random.next())]
@@ -196,7 +196,7 @@ struct SlotsFuzz {
             let context = local.context
             let result = mutated(page, &random) { try? local.store.repair(bucket, with: $0, context) { _, _, _, _ in } }
             if let result {
-                answer = .repaired(bytes: result.bytes)
+                answer = .repaired(bytes: result.receivedBytes)
             }
         }
         handle(ReplicaMachine.Input.answered(id, answer))
@@ -226,7 +226,7 @@ struct SlotsFuzz {
             }
         case .pull(let pull):
             if let result = page(pull, nil, &random, local, other) {
-                answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
+                answer = .pulled(finishedSlotCount: result.finishedSlotCount, nextBucket: result.nextBucket, bytes: result.receivedBytes)
             }
         }
         handle(VoterMachine.Input.answered(id, answer))

@@ -93,7 +93,7 @@ extension ScriptedQuorum {
             return
         }
         guard mergesBatch(peer, from: other) else {
-            step(peer, .answered(call, .pulled(slots: pull.slots.count, next: 0, bytes: bytes.count)))
+            step(peer, .answered(call, .pulled(finishedSlotCount: pull.slots.count, nextBucket: 0, bytes: bytes.count)))
             return
         }
         let store = peers[peer].store
@@ -103,7 +103,10 @@ extension ScriptedQuorum {
             problem = "a transfer batch could not be decoded"
             return
         }
-        step(peer, .answered(call, .pulled(slots: batch.slots, next: batch.next, bytes: batch.bytes)))
+        step(
+            peer,
+            .answered(call, .pulled(finishedSlotCount: batch.finishedSlotCount, nextBucket: batch.nextBucket, bytes: batch.receivedBytes))
+        )
     }
 
     // MARK: Reads and writes
