@@ -118,9 +118,10 @@ package final class Cluster: Sendable {
 
     /// Sends a request to all other members in the placement, and returns whether all of them acknowledged it.
     package func broadcast(_ message: Message) async -> Bool {
-        let members = routing.view?.members.filter { $0.status.isPlaced && $0.record.id != me } ?? []
+        let members = routing.view?.members ?? []
+        let recipients = members.filter { $0.status.isPlaced && $0.record.id != me }
         return await withTaskGroup(of: Bool.self) { group in
-            for member in members {
+            for member in recipients {
                 group.addTask { await self.isAcknowledged(message, by: member.record.id, within: self.defaultTimeout) }
             }
             return await group.allSatisfy { $0 }

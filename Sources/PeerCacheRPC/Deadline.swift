@@ -60,10 +60,11 @@ extension Cluster {
     /// ``WireLimits/keysMax`` keys or for every 8 MiB, whichever gives more time.
     package func batchDeadline(
         keyCount: Int,
-        byteCount: Int = .zero,
+        byteCount: Int = 0,
         since start: MonotonicTime = ClusterClock.monotonicNow
     ) -> MonotonicTime {
         let bytesPerTimeout = 8 * 1024 * 1024
+        // Subtract one, so that a call that exactly fills its first timeout gets no second one.
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / bytesPerTimeout)
         return start + callTimeout * (extraTimeouts + 1)
     }

@@ -15,8 +15,13 @@ package struct EngineError: CodedError, CustomStringConvertible {
     }
 
     package var description: String {
-        let reason = underlying.map { "\($0)" } ?? ""
-        return "PeerCacheError.\(kind): \(message)" + (reason.isEmpty || message.contains(reason) ? "" : " (\(reason))")
+        let summary = "PeerCacheError.\(kind): \(message)"
+        guard let underlying else { return summary }
+
+        // The message often quotes the underlying error already.
+        let reason = "\(underlying)"
+        guard !reason.isEmpty, !message.contains(reason) else { return summary }
+        return "\(summary) (\(reason))"
     }
 }
 

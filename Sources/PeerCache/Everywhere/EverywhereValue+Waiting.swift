@@ -91,14 +91,14 @@ extension EverywhereValue {
             if cluster.tasks.isStopped {
                 return true
             }
-            return state.withLock { $0.machine.hasSucceeded(number) != nil }
+            return state.withLock { $0.machine.status(ofLoad: number) != .unfinished }
         }
         try Task.checkCancellation()
-        let (succeeded, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
-        guard let succeeded, !cluster.tasks.isStopped else {
+        let (status, failure) = state.withLock { ($0.machine.status(ofLoad: number), $0.failure) }
+        guard status != .unfinished, !cluster.tasks.isStopped else {
             throw PeerCacheError(.shuttingDown, "The peer has stopped.")
         }
-        guard succeeded else {
+        guard status == .succeeded else {
             // Report the error of this load. If a later load has also failed, report that load's error instead.
             if let failure, failure.number >= number {
                 throw failure.error

@@ -55,7 +55,17 @@ extension EverywhereMachine {
         case incompatible
         /// The instance does not know this one as a member yet.
         case unknownMember
+        /// No response arrived.
         case none
+    }
+
+    /// The state of a load, as seen by a caller that waits for it.
+    package enum LoadStatus: Hashable, Sendable {
+        /// The load is running, or has not started yet.
+        case unfinished
+        /// This load or a later one has produced a value.
+        case succeeded
+        case failed
     }
 
     /// What to do with the result of a load.

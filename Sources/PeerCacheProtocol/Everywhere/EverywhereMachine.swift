@@ -355,13 +355,12 @@ package struct EverywhereMachine: Sendable {
         waitingReloads -= 1
     }
 
-    /// Whether this load or a later one has produced a value. Returns `nil` if the load has not finished.
-    package func hasSucceeded(_ number: UInt64) -> Bool? {
+    package func status(ofLoad number: UInt64) -> LoadStatus {
         if lastSuccessfulLoad >= number {
-            return true
+            return .succeeded
         }
         let isUnfinished = number > lastStartedLoad || loads.contains { $0.number == number }
-        return isUnfinished ? nil : false
+        return isUnfinished ? .unfinished : .failed
     }
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).

@@ -121,7 +121,9 @@ extension VoterMachine {
             return
         }
 
-        let voted = response.voting.subtracting(response.bootstrapped).union(response.previouslyVoted)
+        // A slot that the peer started empty is no evidence of an earlier vote.
+        let votingAsSuccessor = response.voting.subtracting(response.bootstrapped)
+        let voted = votingAsSuccessor.union(response.previouslyVoted)
         previouslyVotedSlots.formUnion(voted.intersection(slots))
         record(response, of: peer, about: slots)
         mergeLists(response.lists, of: peer, about: slots)

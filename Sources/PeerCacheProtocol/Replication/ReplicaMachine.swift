@@ -144,7 +144,8 @@ package struct ReplicaMachine: Sendable {
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
             copy.isServing = states[slot].phase == .owner && hasReported
             copy.hasLaggingReplica = lagging.contains(slot)
-            copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
+            let isReplica = states[slot].rank != 0 && states[slot].rank < maxCopies
+            copy.isCatchingUp = isReplica && states[slot].needsTransfer
             return copy
         }
 
