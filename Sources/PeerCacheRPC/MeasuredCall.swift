@@ -9,6 +9,7 @@ internal import Tracing
 struct MeasuredCall {
     private let connection: PeerConnection
     private let startedAt: MonotonicTime
+    /// The request's kind. It is a placeholder until the request has been encoded.
     private var kind = RequestKind.get
     #if Tracing
     private let span: (any Span)?

@@ -141,6 +141,7 @@ package final class PeerLifecycle: Sendable {
         await stopSignal.wait { isStopRequested.load(ordering: .acquiring) }
     }
 
+    /// Wakes the callers of ``waitUntilStopped()``. Call this after entering the phase `stopped`.
     package func signalStopped() {
         stopSignal.notify()
     }
@@ -164,6 +165,7 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
+    /// Moves to `stopping`, and records whether the peer had joined its cluster.
     package func stop(_ transport: PeerTransport) {
         transition { phase in
             if case .running = phase {

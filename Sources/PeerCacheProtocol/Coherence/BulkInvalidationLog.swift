@@ -33,9 +33,11 @@ package struct BulkInvalidationLog: Sendable {
     /// The position of the latest event.
     package private(set) var position: UInt64
     private var caches: [Cache] = []
+    /// The number of tag removals in all caches together.
     private var tagCount = 0
     /// For each slot, the position at which the owner last stopped serving it. The array is allocated on first use.
     private var lossPositions: [UInt64] = []
+    /// The highest position in `lossPositions`. It saves scanning that array if a reader has seen every loss.
     private var latestLoss: UInt64 = 0
 
     /// - Parameter position: Must exceed all positions of an earlier process with the same peer ID, so a clock reading is a good choice.
@@ -99,7 +101,7 @@ package struct BulkInvalidationLog: Sendable {
         return confirmation
     }
 
-    /// Returns the position of a cache in `caches`, adding the cache if it is new.
+    /// Returns the index of a cache in `caches`, adding the cache if it is new.
     private mutating func index(of name: [UInt8]) -> Int {
         if let index = caches.firstIndex(where: { $0.name == name }) {
             return index

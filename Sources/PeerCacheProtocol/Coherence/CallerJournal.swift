@@ -25,7 +25,9 @@ package struct CallerJournal: Sendable {
 
     private var byOwner: [PeerID: [Entry]] = [:]
     package private(set) var count = 0
+    /// The sum of all entries' ``Entry/cost``, which `bytesMax` limits.
     private var cost = 0
+    /// The ``OwnershipLease/generation`` at the last replay. A different generation means that the lease has lapsed in between.
     private var leaseGeneration: UInt64 = 0
     private let countMax: Int
     private let bytesMax: Int
@@ -72,7 +74,7 @@ package struct CallerJournal: Sendable {
     package mutating func removeReplicated(through clock: ClockReading, by owner: PeerID) {
         guard let entries = take(of: owner) else { return }
         for entry in entries where entry.stamp.clock > clock {
-            _ = record(entry, at: owner)
+            _ = record(entry, at: owner)  // This cannot fail, because the entry fitted before.
         }
     }
 

@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// Some removals must be acknowledged by every member. This type decides when such a removal is complete (`protocol.md, "Tags"`).
 ///
 /// A member acknowledges only if it uses the same placement as the caller. Otherwise, some of the member's slots may have moved to a peer
-/// that is unknown to the caller. The library and the simulator both drive this pure state machine.
+/// that is unknown to the caller. This is a pure state machine.
 package struct RemovalRounds: Sendable {
     package enum Step: Sendable {
         case done
@@ -17,6 +17,7 @@ package struct RemovalRounds: Sendable {
     private var hasAllClocks: Bool
     /// The digest of the placement to which the acknowledgements apply.
     private var placement: UInt64?
+    /// The members that must acknowledge the removal in the current round.
     private var members: [PeerID] = []
     private var acknowledged: Set<PeerID> = []  // Used only for lookups.
 
@@ -35,6 +36,7 @@ package struct RemovalRounds: Sendable {
     /// Begins a round of requests to the other members. Returns whether the caller must first apply the removal locally.
     package mutating func begin(members: [PeerID], placement digest: UInt64) -> Bool {
         self.members = members
+        // Under the same placement, the local removal and the earlier acknowledgements are still valid.
         if placement == digest {
             return false
         }

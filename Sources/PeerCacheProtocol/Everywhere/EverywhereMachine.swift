@@ -31,6 +31,7 @@ package struct EverywhereMachine: Sendable {
     /// The leader's loader may fail, so the other members load too. Each waits this much longer than the previous member in the ranking.
     static let leaderFallbackDelay = TimeSpan.seconds(10)
 
+    /// The hash of the value's name. It seeds the ranking, so that different values have different leaders.
     private let seed: UInt64
     private let refreshInterval: TimeSpan
     /// The stamp of the newest value that this instance has, or zero if it has none.
@@ -45,6 +46,7 @@ package struct EverywhereMachine: Sendable {
     /// The members of `electableByHash` that are neither unregistered nor incompatible.
     private var ranked: [PeerID] = []
     private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
+    /// The time at which an instance without a value stops relying on the other members (see ``searchTimeout``).
     private var searchDeadline: MonotonicTime?
     /// Loads are numbered in the order in which they start.
     private var lastStartedLoad: UInt64 = 0
@@ -153,7 +155,7 @@ package struct EverywhereMachine: Sendable {
             others[id]?.hasRequestInFlight = true
             effects.append(.compare(id))
             if !hasValue {
-                return
+                return  // Ask only one member, as explained above.
             }
         }
     }

@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// Identifies one caller that waits for a load. Later callers have higher IDs.
 package typealias WaiterID = UInt64
 
 /// Coalesces misses, so that each key has one load with any number of waiters. The loading peer carries out the returned effects.
@@ -74,6 +75,7 @@ package struct LoadCoalescer: Sendable {
         /// A queue of the waiters that have their own loader, starting at index `nextLoadingWaiter`. Some of them may have left.
         var loadingWaiters: [WaiterID] = []
         var nextLoadingWaiter = 0
+        /// This is set while the load's waiters, instead of this peer's loader, query the data source.
         var grants: Grants?
 
         /// Whether no caller waits for the load or carries it out, so that it can be cancelled.

@@ -3,7 +3,7 @@ package import PeerCacheCore
 /// Decides which peer a caller contacts, how long it waits, and when it gives up (`protocol.md, "Primary-backup caches"`).
 ///
 /// Each operation on a primary-backup cache has one ``deadline``. Retries, redirects and placement changes never extend it. This is a pure
-/// state machine that both the library and the simulator drive.
+/// state machine.
 package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
@@ -72,12 +72,14 @@ package struct CallerOperation: Sendable {
     private let kind: Kind
     private let startedAt: MonotonicTime
     package let deadline: MonotonicTime
+    /// The owner to which the latest request was sent.
     private var target: PeerID?
     /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
     private var stepAfterTimeout: Step?
     private var lastFailure = TransportFailure.unreachable
     private var hasRetriedRead = false
     private var hasWaitedAfterMiss = false
+    /// Whether an owner has already rejected an attempt as too late. Only the first such attempt is retried.
     private var wasTooLate = false
     private var unansweredWrites = 0
 
@@ -88,6 +90,7 @@ package struct CallerOperation: Sendable {
     package init(_ kind: Kind, timeout: TimeSpan, now: MonotonicTime, limit: MonotonicTime = .distantFuture) {
         self.kind = kind
         startedAt = now
+        // A read that can run its own loader gives up on the other peers as early as possible.
         let duration = kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout)
         deadline = min(now + duration, limit)
     }

@@ -2,7 +2,7 @@ package import PeerCacheCore
 package import PeerCacheStore
 
 /// Decides what the owner of a key does with a write to a primary-backup cache (`protocol.md, "Request handling on the owner"`). This is a
-/// pure state machine that both the library and the simulator drive.
+/// pure state machine.
 package struct OwnerWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// This peer does not serve the slot. Nothing was written, and the caller retries.
@@ -99,7 +99,7 @@ package struct OwnerWrite: Sendable {
         case .superseded:
             return .superseded
         case .stored, .discarded:
-            let required = min(ackedBy - 1, others)
+            let required = min(ackedBy - 1, others)  // `ackedBy` includes the owner.
             if required > 0 {
                 return .replicate(confirmations: required, isRequired: true)
             }

@@ -1,7 +1,7 @@
 package import PeerCacheStore
 
 /// Counts the replicas' responses while the owner waits for them to confirm a write (`protocol.md, "Request handling on the owner"`). This
-/// is a pure state machine that both the library and the simulator drive.
+/// is a pure state machine.
 package struct WriteConfirmations: Sendable {
     package enum Response: Sendable {
         /// The replica has the write or a newer one.

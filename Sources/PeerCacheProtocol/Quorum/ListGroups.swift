@@ -7,6 +7,7 @@ struct ListGroups {
     private(set) var lists: [OpenList] = []
     /// Maps a ``VoterList/fingerprint`` to a position in ``lists``. Lists with equal fingerprints are chained through ``collisions``.
     private var positions: [UInt64: Int] = [:]  // Used only for lookups.
+    /// For each element of ``lists``, the position of the previous list with the same fingerprint.
     private var collisions: [Int?] = []
 
     mutating func add(_ open: borrowing OpenLists, _ slot: Slot) {

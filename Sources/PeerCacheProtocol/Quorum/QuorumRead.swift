@@ -167,6 +167,7 @@ package struct QuorumRead: Sendable {
         let confirmingCount = responses.count { $0.response.isNotNewer(than: newest) }
         guard confirmingCount >= quorumSizes.readFrom else {
             let missingCount = quorumSizes.votersMin - responses.count
+            // If the usual number of voters has responded and that was not enough, query all the others.
             let wanted = missingCount > 0 ? missingCount : voters.count
             return queryMore(wanted, otherwise: missOrNoQuorum(responses))
         }

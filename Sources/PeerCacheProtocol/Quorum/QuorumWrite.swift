@@ -40,6 +40,7 @@ package struct QuorumWrite: Sendable {
     private var voters: [Voter]
     private var highestKnownStamp = Stamp.zero
     private var acks: [Ack]
+    /// Whether the write has been sent to the voters.
     private var isWritten = false
     /// The write's stamp, which never changes once it has been set.
     package private(set) var stamp: Stamp?

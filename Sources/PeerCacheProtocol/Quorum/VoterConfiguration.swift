@@ -17,7 +17,7 @@ package struct VoterConfiguration: Hashable, Sendable {
     package var queryInterval: Duration = .milliseconds(500)
     /// The maximum number of open voter lists per slot. If a response would exceed the limit, the seal is sent again later.
     package var listsMax = 64
-    /// The slots that the machine manages. Only simulations use a smaller range, because they have few keys.
+    /// The slots that the machine manages. Only tests use a smaller range, because they have few keys.
     package var slotRange = 0..<Slot.count
 
     package init(minimumPeers: Int) {

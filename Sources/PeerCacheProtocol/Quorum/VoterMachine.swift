@@ -20,9 +20,11 @@ package struct VoterMachine: Sendable {
     /// The clock reading at which this peer most recently started voting on a slot under the current placement.
     var votedAt = ClockReading.zero
     var placementChangedAt = Instant.zero
+    /// The other members that can be contacted, in ID order.
     var present: [PeerID] = []
     /// The slots for which the placement lists this peer as a voter.
     package internal(set) var assignedSlots = SlotSet()
+    /// The assigned slots on which this peer has started to vote.
     package internal(set) var voting = SlotSet()
     /// The slots for which this peer has received a seal. The seal's sender may already be voting on them under the current placement.
     var sealedByOthers = SlotSet()
@@ -31,9 +33,11 @@ package struct VoterMachine: Sendable {
     package var lists: [OpenLists]
     /// The slots for which this peer has every earlier write, because it fetched the data of all earlier voters before it started voting.
     var fullyMergedSlots = SlotSet()
+    /// The slots that have an entry in ``lists``.
     var slotsWithLists = SlotSet()
     /// The slots that have moved to other peers, if all of those peers have confirmed that they are voting.
     var handedOffSlots = SlotSet()
+    /// The slots that the store has adopted. They include slots that have moved away and have not been discarded yet.
     package internal(set) var storedSlots = SlotSet()
     /// For each slot, the clock reading at which this peer last discarded it, or zero.
     var discardedAt: [ClockReading]
@@ -48,15 +52,20 @@ package struct VoterMachine: Sendable {
     var latestVotes: [ClockReading]
     /// The lowest ``PeerResponses/since`` of all peers.
     var minSince = ClockReading.max
+    /// For each peer, the slots for which it still has to be sent a seal.
     var pendingSeals = SortedMap<PeerID, SlotSet>()
+    /// For each peer whose last seal was unsuccessful, the earliest time for the next one.
     var sealRetryAt = SortedMap<PeerID, Instant>()
+    /// The time of the next round of repeated seals.
     var resealAt: Instant?
+    /// The number of such rounds so far.
     var resealCount = 0
     /// Whether `voterWaitTime` has passed under this placement, so that this peer no longer waits for every voter to respond.
     var hasStoppedWaiting = false
 
     /// The slots that will be added to ``fullyMergedSlots`` when their fetch has finished.
     var pendingFullMerges = SlotSet()
+    /// For each peer, the slots that this peer still has to fetch from it.
     var sources = SortedMap<PeerID, SlotQueue>()
     /// For each slot, the number of peers from which it must still be fetched. Zero means that no fetch is in progress.
     var sourcesLeft: [UInt8]
@@ -66,6 +75,7 @@ package struct VoterMachine: Sendable {
 
     var calls: [CallID: Call] = [:]  // No result depends on the iteration order.
     var lastCall: CallID = 0
+    /// The latest time that the driver has supplied.
     var now = Instant.zero
 
     /// The purpose of a request in flight, which determines how its response is handled.

@@ -2,6 +2,9 @@ package import PeerCacheCore
 
 /// Tracks the buckets that another region must invalidate completely, because this peer does not know which of their keys were written.
 /// Each bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database.
+///
+/// A due time for each bucket would take too much memory, so the buckets that wait for their second invalidation share two groups. A
+/// bucket may therefore be repeated later than it was scheduled for.
 package struct DirtyBuckets: Sendable {
     /// The buckets in a request that the region has not acknowledged yet.
     private struct Request {
@@ -13,7 +16,7 @@ package struct DirtyBuckets: Sendable {
         let repeated: BucketSet
     }
 
-    /// Buckets that wait for their second invalidation.
+    /// A group of buckets that get their second invalidation at the same time.
     private struct Repeat {
         var buckets = BucketSet()
         var dueAt = WallTime.distantFuture
@@ -26,7 +29,10 @@ package struct DirtyBuckets: Sendable {
     private var pending = BucketSet()
     /// The time at which the first bucket was added to ``pending``.
     private var pendingSince = WallTime.distantPast
+    /// The group that is sent next. Its due time is fixed when it gets its first buckets.
     private var nextRepeat = Repeat()
+    /// Collects the buckets with any other due time, and is due at the latest of their times. It takes the place of ``nextRepeat`` when
+    /// that group is sent.
     private var laterRepeat = Repeat()
     private var inFlight: Request?
 
@@ -103,13 +109,14 @@ package struct DirtyBuckets: Sendable {
         if buckets.isEmpty {
             return
         }
-        let time = now + max(lag, min(delay, Self.repeatDelayMax))
-        // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
-        if nextRepeat.buckets.isEmpty || time == nextRepeat.dueAt {
-            nextRepeat.dueAt = time
+        let dueAt = now + max(lag, min(delay, Self.repeatDelayMax))
+        // Never postpone the next group, or steady writes would delay it forever. The later group may be postponed, because that ends
+        // when it becomes the next group.
+        if nextRepeat.buckets.isEmpty || dueAt == nextRepeat.dueAt {
+            nextRepeat.dueAt = dueAt
             nextRepeat.buckets.formUnion(buckets)
         } else {
-            laterRepeat.dueAt = laterRepeat.buckets.isEmpty ? time : max(laterRepeat.dueAt, time)
+            laterRepeat.dueAt = laterRepeat.buckets.isEmpty ? dueAt : max(laterRepeat.dueAt, dueAt)
             laterRepeat.buckets.formUnion(buckets)
         }
     }
@@ -120,6 +127,7 @@ package struct DirtyBuckets: Sendable {
         inFlight = nil
         markDirty(lost.first, at: now)
         markDirty(lost.repeated, at: now)
+        // These buckets became dirty before any that were added while the request was in flight.
         if !lost.first.isEmpty {
             pendingSince = lost.dirtySince
         }

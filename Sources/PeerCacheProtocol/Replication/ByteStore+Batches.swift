@@ -34,6 +34,7 @@ extension ByteStore {
         // are sent only if the requester asked for expired values.
         var watermarks: [([UInt8], Stamp)] = []
         if withExpired, batch.hasWatermarks {
+            // The batch may also contain some buckets of the first unfinished slot.
             let includedSlots = request.slots.prefix(end.finishedSlotCount + 1)
             watermarks = cacheWatermarks(of: includedSlots).map { (name($0.cache), $0.stamp) }
         }

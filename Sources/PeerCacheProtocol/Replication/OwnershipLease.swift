@@ -47,6 +47,7 @@ package struct OwnershipLease: Sendable {
     /// side of a partition would keep removing the other side's members until it had a majority of its own.
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
+    /// Whether this peer has dropped the unresponsive members, so that it next regains the lease as `heldInIsolation`.
     private var isIsolated = false
     private var tickedAt = MonotonicTime.distantPast
     /// The time of the first tick after the last pause or suspension.
@@ -58,6 +59,7 @@ package struct OwnershipLease: Sendable {
     package private(set) var generation: UInt64 = 0
     /// The time at which the lease lapses unless it is renewed.
     private var expiry = MonotonicTime.distantPast
+    /// The latest ``generation`` that the ``ReplicaMachine`` has handled (see ``acknowledge(_:)``).
     private var handledGeneration: UInt64 = 0
     /// The value of ``generation`` just after this peer last resumed from a long pause.
     private var resumedGeneration: UInt64 = 0
@@ -132,6 +134,7 @@ package struct OwnershipLease: Sendable {
     }
 
     package mutating func update(_ view: MembershipView, now: MonotonicTime) {
+        // Update the status first, because the members that may be added or removed depend on whether the lease is still held.
         tick(now: now)
         self.view = view
         followView(now: now)
@@ -264,6 +267,7 @@ package struct OwnershipLease: Sendable {
         let votes = members.values.prefix(Self.votersMax).enumerated().map { position, voter in
             (time: voter.renewedAt, weight: position == 0 ? 3 : 2)
         }
+        // The weights add up to `2 * votes.count + 1`.
         let halfOfAllWeight = votes.count
 
         var weight = 0

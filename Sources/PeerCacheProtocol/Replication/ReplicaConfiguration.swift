@@ -12,11 +12,13 @@ package struct ReplicaConfiguration: Hashable, Sendable {
     package var transferBytesPerSecond = 64 << 20
     /// The time that anti-entropy takes to compare every slot with its replicas.
     package var repairCycle: Duration = .seconds(240)
+    /// The interval between two rounds of comparisons. Each round covers a part of the cycle.
     package var repairEvery: Duration = .seconds(1)
     /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
     package var recheckDelay: Duration = .seconds(2)
     /// The maximum number of buckets that can wait for a repair.
     package var differingBucketsMax = 4_096
+    /// The maximum number of repairs that run at the same time.
     package var repairsMax = 4
 
     package init() {}

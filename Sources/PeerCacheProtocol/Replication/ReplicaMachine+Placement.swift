@@ -10,6 +10,7 @@ extension ReplicaMachine {
         let ownIndex: Int?
         let oldMaxCopies: Int
         let presentPeers: Set<PeerID>  // Used only for lookups.
+        /// Whether the slots had no owner for so long that the copies count as stale.
         let marksCopiesStale: Bool
     }
 
@@ -95,6 +96,7 @@ extension ReplicaMachine {
             states[slot].copy?.wasReplicaThroughout = false
         }
 
+        // A better rank can make this peer a replica of caches with fewer copies, whose entries it does not have yet.
         let gainsCaches: Bool
         if oldRank < change.oldMaxCopies {
             gainsCaches = newRank < oldRank && hasCaches(between: newRank, and: oldRank)

@@ -105,6 +105,7 @@ extension ReplicaMachine {
 
         guard let report else { return }
         for slot in slots.slots where states[slot].call == id {
+            // A rank above zero means that the member is a new replica. Once it has caught up, move on towards the owner.
             if states[slot].awaitedRank > 0 {
                 if report[slot]?.isCatchingUp != true {
                     poll(rank: states[slot].awaitedRank - 1, about: slot)
@@ -121,6 +122,7 @@ extension ReplicaMachine {
     /// Syncs with an owner that now serves the slot. Discards the entries that this peer no longer replicates, and copies those it lacks.
     private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         let rank = states[slot].rank
+        // If this peer is no longer a replica of any cache, it can now discard the slot.
         guard var own = states[slot].copy, rank < maxCopies else {
             states[slot].copy = nil
             states[slot].needsTransfer = false

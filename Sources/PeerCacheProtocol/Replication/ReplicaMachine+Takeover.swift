@@ -58,6 +58,7 @@ extension ReplicaMachine {
             round.owned.insert(slot)
             guard states[slot].phase == .takingOver else { continue }
             round.slots.insert(slot)
+            // Entering the phase again cancels the plan, which was based on the previous round's reports.
             if states[slot].plan != nil {
                 enter(.takingOver, slot, &effects)
             }

@@ -169,6 +169,7 @@ extension ReplicaMachine {
         var finishedCount = 0
         var nextBucket = request.bucket
         var delay = configuration.retryAfter
+        // Unless the batch made progress, the same request is repeated after a delay.
         if case .pulled(let count, let next, let bytes) = response {
             if priority == .background {
                 transferBudget -= bytes

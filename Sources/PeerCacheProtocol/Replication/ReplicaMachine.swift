@@ -1,5 +1,5 @@
 // PeerCacheProtocol contains the messages that peers exchange and the logic of the protocols between them. The state machines perform no
-// I/O and read no clock. A driver (the engine or the simulator) supplies their inputs and carries out their effects.
+// I/O and read no clock. A driver in a higher module supplies their inputs and carries out their effects.
 //
 // `Wire` encodes and decodes messages, and `Ring` assigns slots to peers. `Owner` and `Replication` implement primary-backup caches, and
 // `Quorum` implements strict caches. `Loading` coalesces loads, and `Coherence` tracks invalidations and unreplicated writes. `Everywhere`
@@ -17,6 +17,7 @@ package struct ReplicaMachine: Sendable {
     private(set) var me: PeerID
     let configuration: ReplicaConfiguration
     var placement = Placement.empty
+    /// The other live members, in ID order.
     var present: [PeerID] = []
 
     /// The distinct `copies` options of the primary-backup caches, in ascending order.
@@ -42,6 +43,7 @@ package struct ReplicaMachine: Sendable {
     var leaseStatus = OwnershipLease.Status.lapsed
     /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
     var origin = ClockReading.zero
+    /// The round of reports that is in progress, if any.
     var takeover: Takeover?
     /// New members that have not reported their copies yet. They may have writes that were made in a separate group of peers.
     var newMembers: [PeerID] = []
@@ -49,12 +51,15 @@ package struct ReplicaMachine: Sendable {
     var previousOwners: [PeerID] = []
 
     // Replicas.
+    /// For each member, the slots about which this peer polls it.
     var polls = SortedMap<PeerID, OwnerPoll>()
     /// For each replica, the slots in which it has missed writes. This peer still has to tell the replica about them.
     var missed = SortedMap<PeerID, SlotSet>()
+    /// The earliest time at which replicas are next told about missed writes.
     var nextMissedNotice: Instant?
 
     // Transfers.
+    /// For each member, the slots that this peer still has to fetch from it.
     var sources = SortedMap<PeerID, Source>()
     /// Slots that requests are waiting for.
     var demanded = SlotSet()
@@ -68,11 +73,14 @@ package struct ReplicaMachine: Sendable {
     var differingBuckets: [DifferingBucket] = []
     /// The next slot of the periodic comparison.
     var repairCursor = 0
+    /// The time of the next round of comparisons.
     var repairAt: Instant?
     var repairsRunning = 0
 
+    /// The requests in flight.
     var calls: [CallID: Call] = [:]
     var lastCall: CallID = 0
+    /// The latest time that the driver has supplied.
     var now = Instant.zero
 
     package init(_ configuration: ReplicaConfiguration = .init(), me: PeerID) {
@@ -308,6 +316,7 @@ package struct ReplicaMachine: Sendable {
                 scheduleComparisons(of: [bucket], at: peer)
             }
         case .missed(let peer, let slots):
+            // A report acknowledges the notice. After any other response, the notice must be sent again.
             if case .reported = response {
                 return
             }
@@ -315,7 +324,7 @@ package struct ReplicaMachine: Sendable {
                 markDirty(slot, at: peer)
             }
         case nil:
-            break
+            break  // The call was made before the last reset.
         }
     }
 

@@ -3,8 +3,8 @@ package import PeerCacheStore
 
 /// Performs the store operations behind slot reports, transfer batches, comparisons and repairs.
 ///
-/// The ``ReplicaMachine`` decides what to request, and the driver sends the bytes. This type does everything in between, so that the
-/// library and the simulator run the same code. The driver creates an instance for each message, from the peer's current state.
+/// The ``ReplicaMachine`` decides what to request, and the driver sends the bytes. This type does everything in between. The driver
+/// creates an instance for each message, from the peer's current state.
 package struct SlotExchange {
     /// The identity and replication options of one cache.
     package struct Cache {

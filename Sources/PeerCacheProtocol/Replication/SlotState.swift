@@ -18,7 +18,7 @@ struct SlotState: Sendable {
     }
 
     var phase = Phase.absent
-    /// This peer's position in the slot's preference list. The owner has rank 0.
+    /// This peer's position in the slot's preference list. The owner has rank 0, and a peer that is not listed has rank 255.
     var rank = UInt8.max
     var copy: SlotCopy?
     /// In the phase `awaitingOwner`, the rank of the member that is being polled.

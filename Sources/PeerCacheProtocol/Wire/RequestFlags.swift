@@ -8,7 +8,7 @@ package struct RequestFlags: OptionSet, Sendable {
 
     // Other modules would call the unspecialized versions of these methods that `OptionSet` provides.
     package func contains(_ flags: RequestFlags) -> Bool {
-        rawValue & flags.rawValue == flags.rawValue
+        (rawValue & flags.rawValue) == flags.rawValue
     }
 
     package mutating func formUnion(_ flags: RequestFlags) {
@@ -62,7 +62,6 @@ package struct RequestFlags: OptionSet, Sendable {
     /// All flags that this version knows.
     package static let all: RequestFlags = [
         .fallback, .tombstone, .fill, .transfer, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerLoads, .unstored,
-        .failed,
-        .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
+        .failed, .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
     ]
 }

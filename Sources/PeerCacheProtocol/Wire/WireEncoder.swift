@@ -112,6 +112,7 @@ package enum WireEncoder {
         message.placement_rule = hello.settings.placementRule
         message.slots = hello.settings.slots
         message.buckets_per_slot = hello.settings.bucketsPerSlot
+        // The field holds the weight plus one. Older versions reserve zero for a peer that follows its wall clock.
         message.clock_weight = UInt32(clamping: hello.clockWeight + 1)
         message.development_scope = hello.developmentScope ?? 0
         BumpArena.withTemporary { arena in
@@ -150,6 +151,7 @@ package enum WireEncoder {
     }
 
     /// Encodes a time to live. "No expiry" is the common case, so it is encoded as zero, which takes no bytes on the wire.
+    /// Any other value is encoded as its milliseconds plus one, so that a time to live of zero stays distinct. The addition saturates.
     static func encoded(_ ttl: TimeToLive?) -> UInt64 {
         guard let ttl else { return 0 }
         return ttl == .max ? .max : ttl.milliseconds + 1
