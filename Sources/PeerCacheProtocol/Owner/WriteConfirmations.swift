@@ -1,5 +1,3 @@
-package import PeerCacheStore
-
 /// Counts the replicas' responses while the owner waits for them to confirm a write (`protocol.md, "Request handling on the owner"`). This
 /// is a pure state machine.
 package struct WriteConfirmations: Sendable {
@@ -49,23 +47,5 @@ package struct WriteConfirmations: Sendable {
         if isConfirmed {
             neededCount -= 1
         }
-    }
-}
-
-extension ResponseStatus {
-    package init(_ result: WriteResult) {
-        self =
-            switch result {
-            case .stored:
-                .ok
-            case .superseded:
-                .superseded
-            case .discarded:
-                .discarded
-            case .notReplica:
-                .notReplica
-            case .aborted:
-                .tooLate
-            }
     }
 }

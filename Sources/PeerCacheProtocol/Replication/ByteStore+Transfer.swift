@@ -332,11 +332,3 @@ extension ByteStore {
         entry.key.bytes.withUnsafeBytes { discard(entry.id, $0, stamp: entry.stamp) }
     }
 }
-
-/// A snapshot of a local entry, taken when a transfer batch arrives.
-struct LocalEntry {
-    let id: KeyID
-    let key: OwnedKey
-    let stamp: Stamp
-    let isRemoval: Bool
-}

@@ -181,10 +181,3 @@ package struct SlotExchange {
         }
     }
 }
-
-extension PullRequest {
-    /// Requests a single bucket, for a repair.
-    package init(only bucket: BucketIndex) {
-        self.init(slots: [Slot(containing: bucket)], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
-    }
-}

@@ -16,3 +16,10 @@ package struct PullRequest: Hashable, Sendable {
         self.isBucketOnly = isBucketOnly
     }
 }
+
+extension PullRequest {
+    /// Requests a single bucket, for a repair.
+    package init(only bucket: BucketIndex) {
+        self.init(slots: [Slot(containing: bucket)], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
+    }
+}

@@ -1,3 +1,5 @@
+package import PeerCacheStore
+
 /// The outcome of a request. The raw values are sent on the wire, so they can be added but never changed.
 package enum ResponseStatus: UInt32, Sendable {
     /// The value was found, or the write was stored.
@@ -96,5 +98,24 @@ extension ResponseStatus: CustomStringConvertible {
         case .conflict:
             "overtaken"
         }
+    }
+}
+
+extension ResponseStatus {
+    /// Creates the status that reports the result of a write to the store.
+    package init(_ result: WriteResult) {
+        self =
+            switch result {
+            case .stored:
+                .ok
+            case .superseded:
+                .superseded
+            case .discarded:
+                .discarded
+            case .notReplica:
+                .notReplica
+            case .aborted:
+                .tooLate
+            }
     }
 }
