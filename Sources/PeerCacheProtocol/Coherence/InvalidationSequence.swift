@@ -15,7 +15,7 @@ package struct InvalidationSequence: Sendable {
         advance(to: number) == 0
     }
 
-    /// Raises `highestNumber` to `number` and returns the increase. A lower number is ignored, because it only means that a message was delayed.
+    /// Raises `highestNumber` to `number` and returns the increase. A lower number is ignored, because its message was only delayed.
     private mutating func advance(to number: UInt64) -> UInt64 {
         let previous = highestNumber ?? number
         let highest = max(previous, number)

@@ -33,7 +33,7 @@ package struct VoterMachine: Sendable {
     package var lists: [OpenLists]
     /// The slots for which this peer has every earlier write, because it fetched the data of all earlier voters before it started voting.
     var fullyMergedSlots = SlotSet()
-    /// The slots that have an entry in ``lists``.
+    /// The slots for which ``lists`` contains at least one list.
     var slotsWithLists = SlotSet()
     /// The slots that have moved to other peers, if all of those peers have confirmed that they are voting.
     var handedOffSlots = SlotSet()
