@@ -35,7 +35,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             add(at: name.rawValue, count)
         }
 
-        /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the `counterCount` passed to the initializer.
+        /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the initializer's `counterCount`.
         @discardableResult
         @inlinable
         package func add(at index: Int, _ count: UInt64) -> UInt64 {
