@@ -8,17 +8,6 @@ package import PeerCacheCore
 package import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// An error thrown if the listen address is in use or does not belong to this host.
-package struct BindError: Error, Sendable {
-    package let address: PeerAddress
-    package let underlying: any Error
-}
-
-/// An error thrown if a transport is started on event loops that have been shut down.
-package struct EventLoopShutDownError: Error, Sendable, CustomStringConvertible {
-    package var description: String { "eventLoopGroup has been shut down; shut it down only after the peer has stopped" }
-}
-
 /// Manages all communication with other peers: the listener, the handshakes, the connections and the membership protocol.
 ///
 /// Call ``start()``, then ``run()`` until it is cancelled, and then ``stop()``. For a graceful departure, call ``leave()`` before `stop`.

@@ -1,4 +1,4 @@
-package import NIOCore
+internal import NIOCore
 
 #if canImport(Glibc)
 internal import Glibc
@@ -42,13 +42,5 @@ final class DirectSocket: Sendable {
             let sentCount = send(descriptor, bytes.baseAddress, bytes.count, flags)
             return max(0, sentCount)
         }
-    }
-}
-
-extension Channel {
-    /// Sets `FD_CLOEXEC`, which NIO leaves unset. Without it, a child process would keep our port and connections open after this process
-    /// is killed with `kill -9`. A child that is spawned before this call still inherits the socket. Must be called on the event loop.
-    package func closeOnExec() {
-        _ = try? pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { fcntl($0, F_SETFD, FD_CLOEXEC) }
     }
 }

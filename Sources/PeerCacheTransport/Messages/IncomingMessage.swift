@@ -5,7 +5,8 @@ internal import PeerCacheProtocol
 package struct IncomingMessage {
     package let request: Request
     package let reply: Reply
-    fileprivate(set) var wire: WireRequest
+    /// The undecoded request. It is mutable only so that ``DeferredMessage`` can point it at its own copies of the bytes.
+    var wire: WireRequest
 
     init(_ wire: WireRequest, on connection: PeerConnection) {
         self.wire = wire
@@ -32,37 +33,4 @@ package struct IncomingMessage {
 
     /// The latest time at which a write may be stamped.
     package var writeLimit: WallTime { wire.writeLimit }
-}
-
-/// A copy of an ``IncomingMessage`` that can be answered later.
-// This is safe because `message` is immutable, and its dangling pointers are replaced before anything reads them.
-package struct DeferredMessage: @unchecked Sendable {
-    private let message: IncomingMessage
-    private let key: [UInt8]
-    private let value: [UInt8]
-    private let tags: [UInt8]
-
-    package init(_ message: IncomingMessage) {
-        self.message = message
-        key = Array(message.key)
-        value = Array(message.body)
-        tags = Array(message.wire.tags)
-    }
-
-    /// Calls `body` with the copied message. The cache name was not copied, so it is empty.
-    package func withMessage(_ body: (IncomingMessage) -> Void) {
-        key.withUnsafeBytes { key in
-            value.withUnsafeBytes { value in
-                tags.withUnsafeBytes { tags in
-                    var copy = message
-                    copy.wire.key = key
-                    copy.wire.value = value
-                    copy.wire.tags = tags
-                    copy.wire.cache = .empty
-                    copy.wire.trace = .empty
-                    body(copy)
-                }
-            }
-        }
-    }
 }
