@@ -56,14 +56,14 @@ extension GossipMachine {
     /// Connects back to a new member's advertised address to check that other peers can reach it.
     mutating func dialBack(_ record: MemberRecord) {
         guard hasDialCapacity, canDial(record.address) else { return }
-        links.change(record.id) { $0.dialBacks += 1 }
+        links.change(record.id) { $0.dialBackCount += 1 }
         startDial(to: record.address, for: .dialBack(record.id), expecting: record.id, limit: configuration.dialTimeout)
     }
 
     mutating func handleFailedDialBack(to peer: PeerID, at address: PeerAddress) {
         guard let member = presentMember(peer), member.record.address == address else { return }
         guard let link = links[peer], !link.open.isEmpty else { return }
-        if link.dialBacks < Self.dialBacksMax {
+        if link.dialBackCount < Self.dialBacksMax {
             dialBack(member.record)
         } else {
             sendOrQueue(.unreachable(address), to: peer)

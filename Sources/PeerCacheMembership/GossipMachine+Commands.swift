@@ -57,6 +57,7 @@ extension GossipMachine {
             return
         }
 
+        // Other peers recognize a changed record by its timestamp, so the timestamp must increase even if the clock has not.
         changed.hlc = max(now.reading, me.hlc.successor)
         me = changed
         raiseIncarnation(above: me.incarnation, withRecord: true)

@@ -4,45 +4,90 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// The delay before redialling a peer that sent a goodbye. Such a peer is either opening another connection or rejecting this peer.
     private static let pauseAfterGoodbye = Duration.seconds(1)
+    /// The minimum delay before redialling a seed whose peer was rejected. An immediate dial would only be rejected again.
+    private static let pauseAfterRejection = Duration.seconds(1)
+    /// The reconnect delay after the first protocol error.
+    private static let protocolErrorBackoffMin = Duration.seconds(1)
+
+    /// A member that keeps causing protocol errors is dialled as rarely as an incompatible peer.
+    private var protocolErrorBackoffMax: Duration { configuration.foreignCooldown }
+
+    /// The backoff starts over after this long without a protocol error. It is longer than the longest backoff, because otherwise the
+    /// wait itself would reset the backoff.
+    private var protocolErrorBackoffResetAfter: Duration { protocolErrorBackoffMax * 2 }
 
     // MARK: Opening
 
     /// Handles a completed handshake in either direction.
     mutating func handleEstablished(_ id: ConnectionID, with record: MemberRecord) {
-        let peer = record.id
-        let dial = dials[id]
-        if let dial {
-            endDial(dial, id: id)
-            if peer != me.id {
-                recordSeedResponse(dial, answeredBy: peer)
-            }
+        if let dial = dials[id] {
+            handleCompletedDial(dial, id: id, with: record)
+        } else {
+            handleUnexpectedConnection(id, with: record)
         }
+    }
+
+    /// Handles a connection that a dial in flight has opened. The peer that responded need not be the one that was expected.
+    private mutating func handleCompletedDial(_ dial: Dial, id: ConnectionID, with record: MemberRecord) {
+        let peer = record.id
+        // End the dial first, so that it stops counting against `dialsMax` even if the connection is rejected.
+        endDial(dial, id: id)
+        if peer != me.id {
+            recordSeedResponse(dial, answeredBy: peer)
+        }
+
+        // A connection must not be registered twice.
         guard !connections.contains(id) else { return }
+
+        // Check for a duplicate before merging, because the merge would take a record with this peer's ID for a report about this peer.
         if peer.originTag == me.id.originTag {
-            postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
+            postponeSeedDial(dial, atLeast: Self.pauseAfterRejection)
             handleDuplicateIdentity(record, on: id)
             return
         }
-        if let dial {
-            challengeMembers(at: dial.address, replacedBy: peer)
-        }
 
-        let isNewcomer = !members.contains(peer)
-        merge(Member(record, status: .alive), from: .firstHand)
-        guard let member = members[peer], member.status != .left else {
-            postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
+        // The dial shows who listens at the address now, even if that peer cannot become a member.
+        challengeMembers(at: dial.address, replacedBy: peer)
+
+        guard let member = mergeHandshakeRecord(record) else {
+            postponeSeedDial(dial, atLeast: Self.pauseAfterRejection)
             reject(id, of: record)
             return
         }
-
-        let isFirstConnection = !isConnected(to: peer)
         accept(id, of: member, presenting: record, dial: dial)
-        if dial == nil {
-            dialMembers(sharingAddressWith: record)
-            if isFirstConnection, isNewcomer {
-                dialBack(record)
-            }
+    }
+
+    /// Handles a connection that matches no dial in flight. Usually the remote peer dialled. It can also be this peer's own dial, if the
+    /// transport reported it only after it was given up as overdue.
+    private mutating func handleUnexpectedConnection(_ id: ConnectionID, with record: MemberRecord) {
+        let peer = record.id
+        guard !connections.contains(id) else { return }
+        if peer.originTag == me.id.originTag {
+            handleDuplicateIdentity(record, on: id)
+            return
         }
+
+        // Decide this first, because the following steps add both the member and the connection.
+        let isNewcomer = !members.contains(peer) && !isConnected(to: peer)
+        guard let member = mergeHandshakeRecord(record) else {
+            reject(id, of: record)
+            return
+        }
+        accept(id, of: member, presenting: record, dial: nil)
+
+        // The peer only claims its address. Dials show whether it has replaced a member there, and whether it can be reached there.
+        dialMembers(sharingAddressWith: record)
+        if isNewcomer {
+            dialBack(record)
+        }
+    }
+
+    /// Merges the record from a handshake, and returns the peer's entry. Returns `nil` if the record was refused or the ID has left. A dead
+    /// member is returned, because it needs the connection to refute its death.
+    private mutating func mergeHandshakeRecord(_ record: MemberRecord) -> Member? {
+        merge(Member(record, status: .alive), from: .firstHand)
+        guard let member = members[record.id], member.status != .left else { return nil }
+        return member
     }
 
     /// Closes a connection to a peer that cannot become a member. If a new ID would help, first sends the entry that shows this.
@@ -65,7 +110,7 @@ extension GossipMachine {
     /// Starts using a connection to a member.
     /// - Parameters:
     ///   - record: The record from the handshake, which may differ from the one in the table.
-    ///   - dial: The dial that opened the connection, or `nil` if the member dialled.
+    ///   - dial: The dial that opened the connection, or `nil` if no dial was in flight for it.
     private mutating func accept(_ id: ConnectionID, of member: Member, presenting record: MemberRecord, dial: Dial?) {
         let peer = record.id
         let isFirstConnection = !isConnected(to: peer)
@@ -76,7 +121,10 @@ extension GossipMachine {
         noteContact(with: peer)
         resolveDoubts(about: member, on: id, dialledAt: dial?.startedAt)
         sendWaitingMessages(to: peer, on: id)
-        if isFirstConnection, !Self.isInbound(id) {
+
+        // Only the side that dialled starts the full sync, because one sync repairs both tables.
+        let wasDialledByThisPeer = !Self.isInbound(id)
+        if isFirstConnection, wasDialledByThisPeer {
             sendDigest(to: peer)
         }
 
@@ -184,6 +232,7 @@ extension GossipMachine {
         default:
             break
         }
+        // If a crash vote is open, `closeCrashVote` reconnects when the vote ends.
         if link.open.isEmpty, !crashVotes.contains(peer), keepsConnection(to: peer) {
             dial(peer, in: wait)
         }
@@ -191,9 +240,8 @@ extension GossipMachine {
 
     /// Returns the reconnect delay after a protocol error. The delay doubles each time, because the error is likely to recur.
     private func backoffAfterProtocolError(on link: Link) -> Duration {
-        let backoffMax = configuration.foreignCooldown
-        guard isRecent(link.protocolErrorAt, within: backoffMax * 2) else { return Self.pauseAfterGoodbye }
-        return min(backoffMax, link.protocolErrorBackoff * 2)
+        guard isRecent(link.protocolErrorAt, within: protocolErrorBackoffResetAfter) else { return Self.protocolErrorBackoffMin }
+        return min(protocolErrorBackoffMax, link.protocolErrorBackoff * 2)
     }
 
     /// Handles the end of a connection that this peer closed. The remote peer may have sent a `leaving` goodbye at the same moment. If so,

@@ -6,13 +6,16 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// The state of a crash vote on one member.
     struct CrashVote: Sendable {
+        /// The accused member's incarnation when the vote opened. A higher one shows that the member is alive.
         var incarnation: UInt32
         var openedAt: Instant
+        /// The vote's timers carry this number, so that timers left over from an earlier vote are ignored.
         var generation: UInt64
         /// The sequence number of this vote's pings. This peer pings the accused member, and pings three others to test its own network.
         var sequence: UInt64
         /// Whether this peer is a watcher of the accused member. Only watchers keep dialling the member and cast votes.
         var isWatcher: Bool
+        /// When a dial to the member was first rejected during this vote.
         var firstRejection: Instant?
         var rejections = 0
         /// Whether this peer has sent or received an accusation in this crash vote.
@@ -57,7 +60,7 @@ extension GossipMachine {
         crashVotes[peer] = crashVote
         trace(.caseOpened(peer))
 
-        let ping = GossipMessage.ping(sequence: crashVote.sequence, placement: digest, updates: [])
+        let ping = GossipMessage.ping(sequence: crashVote.sequence, placement: placementDigest, updates: [])
         for connection in links[peer]?.open ?? [] {
             send(ping, to: peer, on: connection.id)
         }
@@ -133,7 +136,7 @@ extension GossipMachine {
             cancelCrashVote(peer)
             return
         }
-        send(.ping(sequence: crashVote.sequence, placement: digest, updates: []), to: peer, on: connection)
+        send(.ping(sequence: crashVote.sequence, placement: placementDigest, updates: []), to: peer, on: connection)
     }
 
     /// Cancels the crash vote because the member is alive. If other peers know about the vote, this peer sends the watchers an objection.
@@ -185,7 +188,8 @@ extension GossipMachine {
     private func hasEnoughRejections(_ crashVote: CrashVote) -> Bool {
         guard let firstRejection = crashVote.firstRejection else { return false }
         let requiredSpan = memberCount <= 2 ? configuration.twoMemberRejectionSpan : configuration.rejectionSpan
-        return crashVote.rejections >= configuration.rejectionsMin && now - firstRejection >= requiredSpan
+        let rejectionSpan = now - firstRejection
+        return crashVote.rejections >= configuration.rejectionsMin && rejectionSpan >= requiredSpan
     }
 
     /// Whether this peer can rule out that the fault is on its own side.
@@ -231,6 +235,7 @@ extension GossipMachine {
             return
         }
         guard let member = members[subject], member.status.isPlaced else { return }
+        // The member has already refuted an accusation of an earlier incarnation.
         guard member.record.incarnation <= accusation.incarnation else { return }
 
         switch accusation.step {

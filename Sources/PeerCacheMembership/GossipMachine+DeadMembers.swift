@@ -15,7 +15,8 @@ extension GossipMachine {
     /// Dials a random dead member, and schedules the next retry. O(members).
     mutating func retryDeadMember() {
         var candidates = deadMembersWorthDialling()
-        if slowRetryAt <= now {
+        let includesLongDead = slowRetryAt <= now
+        if includesLongDead {
             // Subtract half an interval, so that the slow retry falls on the regular retry that is nearest to its due time.
             slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2)
         } else {

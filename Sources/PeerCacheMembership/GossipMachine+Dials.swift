@@ -30,11 +30,12 @@ extension GossipMachine {
 
     /// Schedules an immediate dial to the member, unless a dial is already scheduled or in flight.
     mutating func dialSoon(_ peer: PeerID) {
-        guard let link = links[peer], link.dials == 0, link.dialAt == nil else { return }
+        guard let link = links[peer], link.dialCount == 0, link.dialAt == nil else { return }
         dial(peer, in: .zero)
     }
 
     mutating func dialIsDue(_ peer: PeerID) {
+        // Timers cannot be cancelled, so this one may belong to a dial that has been rescheduled or is no longer needed.
         guard isDue(links[peer]?.dialAt) else { return }
         links.change(peer) { $0.dialAt = nil }
         guard let address = addressToDial(peer) else { return }
@@ -50,7 +51,7 @@ extension GossipMachine {
     /// Returns the member's address if a dial is both needed and currently allowed, or `nil` otherwise.
     private func addressToDial(_ peer: PeerID) -> PeerAddress? {
         guard stage == .joined || stage == .leaving else { return nil }
-        guard let link = links[peer], link.open.isEmpty, link.dials == 0 else { return nil }
+        guard let link = links[peer], link.open.isEmpty, link.dialCount == 0 else { return nil }
         guard let member = presentMember(peer), canDial(member.record.address) else { return nil }
         return member.record.address
     }
@@ -58,7 +59,7 @@ extension GossipMachine {
     /// Opens an additional connection to the member, which replaces any stuck ones. A completed handshake shows that the member is alive.
     mutating func dialAdditional(_ peer: PeerID) {
         guard configuration.freshDialsMax > 0, hasDialCapacity else { return }
-        guard let link = links[peer], link.dials < Self.freshDialsInFlightMax else { return }
+        guard let link = links[peer], link.dialCount < Self.freshDialsInFlightMax else { return }
         guard let member = members[peer], canDial(member.record.address) else { return }
         startDial(to: member.record.address, for: .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }
@@ -76,7 +77,7 @@ extension GossipMachine {
         lastDialID += 1
         dials[lastDialID] = Dial(address: address, target: target, startedAt: now)
         if let member = target.member {
-            links.change(member) { $0.dials += 1 }
+            links.change(member) { $0.dialCount += 1 }
         }
         schedule(.dialOverdue(lastDialID), after: limit + Self.reportGrace)
         effects.append(.dial(lastDialID, address, expecting: peer, limit: limit))
@@ -88,7 +89,7 @@ extension GossipMachine {
     mutating func endDial(_ dial: Dial, id: ConnectionID) {
         dials[id] = nil
         if let member = dial.target.member {
-            links.change(member) { $0.dials = max(0, $0.dials - 1) }
+            links.change(member) { $0.dialCount = max(0, $0.dialCount - 1) }
         }
         seeds.change(dial.address) { seed in
             seed.isDialling = false
@@ -152,6 +153,7 @@ extension GossipMachine {
         let jitter = jitter(forBackoff: link.backoff)
         let backoffMax = min(configuration.backoffMax, Self.memberBackoffMax)
         links.change(peer) { $0.backoff = min(backoffMax, $0.backoff * 2) }
+        // A rejection may mean a crash, so it is retried soon. Any other foreign response is left alone for its cooldown.
         if case .foreign(let reason) = outcome, !outcome.isRejection {
             dial(peer, in: cooldown(after: reason))
         } else {

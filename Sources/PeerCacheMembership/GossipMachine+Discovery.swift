@@ -23,6 +23,7 @@ extension GossipMachine {
         if !failed {
             hasDiscovered = true
         }
+        // Until a lookup has succeeded, a failure cancels an earlier "no such name" response. See `discoveryRespondedAt`.
         if !hasDiscovered {
             discoveryRespondedAt = nil
         } else if discoveryRespondedAt == nil {

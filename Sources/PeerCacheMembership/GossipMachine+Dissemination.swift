@@ -17,7 +17,7 @@ extension GossipMachine {
     }
 
     /// Queues an update with the member's current state. Set `withRecord` if other peers may not have the member's record yet.
-    mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
+    mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = MemberUpdate.noAccuser, urgently: Bool) {
         guard let member = members[id], !configuration.isObserver else { return }
         queue.add(MemberUpdate(member, accuser: accuser, withRecord: withRecord), record: member.record)
         if urgently {
@@ -35,6 +35,7 @@ extension GossipMachine {
 
     /// Sends the updates that are due and schedules the rest. Called after each input.
     mutating func sendDueUpdates() {
+        // A peer that is alone has no receivers, so its updates would never reach their send count and leave the queue.
         if presentCount <= 1, !queue.isEmpty {
             queue = BroadcastQueue()
         }
@@ -87,7 +88,7 @@ extension GossipMachine {
         guard !receivers.isEmpty, !queue.isEmpty else { return }
         let updates = queue.next(bytes: bytes, countMax: Self.updatesPerMessageMax, receivers: receivers.count, sendsMax: sendsMax)
         for peer in receivers {
-            sendOrQueue(.updates(placement: digest, updates), to: peer)
+            sendOrQueue(.updates(placement: placementDigest, updates), to: peer)
         }
     }
 
@@ -97,7 +98,7 @@ extension GossipMachine {
         let updates = [MemberUpdate(member, withRecord: true)]
         for (peer, link) in links where peer != id {
             if let connection = preferredConnection(link) {
-                send(.updates(placement: digest, updates), to: peer, on: connection)
+                send(.updates(placement: placementDigest, updates), to: peer, on: connection)
             }
         }
     }
@@ -106,7 +107,7 @@ extension GossipMachine {
 
     /// Sends a single update, bypassing the broadcast queue.
     mutating func sendUpdate(_ update: MemberUpdate, to peer: PeerID, on connection: ConnectionID) {
-        send(.updates(placement: digest, [update]), to: peer, on: connection)
+        send(.updates(placement: placementDigest, [update]), to: peer, on: connection)
     }
 
     /// Sends a message on the preferred connection. If none is open, queues the message and dials the peer.

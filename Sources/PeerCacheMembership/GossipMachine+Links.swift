@@ -3,11 +3,14 @@ internal import PeerCacheCore
 /// Manages the link to each member. It chooses the connection to send on, and closes connections that are stuck, duplicated or idle.
 extension GossipMachine {
     /// This peer remembers this many connections after closing them, because messages may still arrive on those connections.
-    private static let closedMax = 32
+    private static let recentlyClosedMax = 32
     /// A connection counts as stuck if nothing arrives on it for this long after a ping.
     private static let stuckAfter = Duration.milliseconds(300)
     /// The idle timeout for connections to departed members.
     private static let departedIdleAfter = Duration.seconds(10)
+
+    /// How much earlier the peer with the lower ID dials when two members learn of each other. It has no setting of its own.
+    private var lowerIDHeadStart: Duration { configuration.crashVoteDialInterval }
 
     func newLink() -> Link {
         Link(lastReceivedAt: now, backoff: configuration.backoffMin)
@@ -27,7 +30,7 @@ extension GossipMachine {
         var wait = random.duration(upTo: configuration.redialJitter)
         // The peer with the higher ID waits longer, so that the two do not both dial at once.
         if me.id >= peer {
-            wait += configuration.crashVoteDialInterval
+            wait += lowerIDHeadStart
         }
         dial(peer, in: wait)
     }
@@ -60,6 +63,7 @@ extension GossipMachine {
 
     /// Returns the connection that most recently received a frame. A stuck connection is chosen only if all connections are stuck.
     func preferredConnection(_ link: Link) -> ConnectionID? {
+        // The closure returns whether `left` is the worse connection.
         let best = link.open.max { left, right in
             if isStuck(left) != isStuck(right) {
                 return isStuck(left)
@@ -130,7 +134,7 @@ extension GossipMachine {
             link.open.removeAll { connection in connection.id == id }
         }
         connections[id] = nil
-        if recentlyClosed.count >= Self.closedMax {
+        if recentlyClosed.count >= Self.recentlyClosedMax {
             recentlyClosed.removeFirst()
         }
         recentlyClosed.append(ClosedConnection(id: id, peer: peer))

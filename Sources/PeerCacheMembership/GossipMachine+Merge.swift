@@ -14,6 +14,16 @@ extension GossipMachine {
         /// The entry arrived in a full sync.
         case table(PeerID)
 
+        /// The peer that sent the entry, or `nil` if this peer observed the member itself.
+        var sender: PeerID? {
+            switch self {
+            case .firstHand:
+                nil
+            case .gossip(let sender, _), .table(let sender):
+                sender
+            }
+        }
+
         var accuser: UInt32 {
             guard case .gossip(_, let accuser) = self else { return MemberUpdate.noAccuser }
             return accuser
@@ -63,6 +73,7 @@ extension GossipMachine {
         return record
     }
 
+    /// Whether an update whose record is unknown would change the table, so that the record is worth fetching.
     private func isNewer(_ update: MemberUpdate) -> Bool {
         if !update.status.isPresent, update.since < departedCutoff {
             return false
@@ -146,15 +157,15 @@ extension GossipMachine {
 
     /// Accepts a report that a present member is dead, unless the report is doubtful. In that case, the member may refute it first.
     private mutating func handleDeathReport(_ report: Member, about local: Member, from source: Source) {
+        // An observer sends no challenges, so it has to believe every report.
         let canChallenge = !configuration.isObserver
-        let isResponsive = hasRecentFrame(local.record.id)
-        switch source {
-        case .gossip(let sender, _) where canChallenge && isResponsive, .table(let sender) where canChallenge && isResponsive:
+
+        if canChallenge, hasRecentFrame(local.record.id), let sender = source.sender {
             startFinalChallenges(report, from: sender)
-        case .table where canChallenge && local.status == .alive:
+        } else if canChallenge, case .table = source, local.status == .alive {
             // A report in a full sync may date from a partition that has since healed.
             suspect(local, deathReport: report)
-        default:
+        } else {
             adopt(local.merged(with: report), over: local, from: source)
         }
     }

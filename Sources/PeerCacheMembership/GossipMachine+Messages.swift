@@ -30,11 +30,11 @@ extension GossipMachine {
             comparePlacement(placement, with: peer)
         case .accusation(let accusation):
             handleAccusation(accusation, from: peer)
-        case .digest(let digest):
+        case .digest(let remote):
             if configuration.isObserver {
-                adoptCutoff(digest, of: peer)
+                adoptCutoff(remote, of: peer)
             } else {
-                compare(digest, with: peer, on: connection)
+                compare(remote, with: peer, on: connection)
             }
         case .ranges(let cutoff, let sums):
             compare(rangeSums: sums, cutoff: cutoff, with: peer, on: connection)
@@ -57,7 +57,7 @@ extension GossipMachine {
         if isAccused {
             prependOwnUpdate(&outgoing)
         }
-        send(.ack(sequence: sequence, placement: digest, updates: outgoing), to: peer, on: connection)
+        send(.ack(sequence: sequence, placement: placementDigest, updates: outgoing), to: peer, on: connection)
     }
 
     /// Returns `false` if a frame must be dropped because the connection is closed or belongs to another peer. Frames on a connection that
@@ -107,7 +107,7 @@ extension GossipMachine {
     /// Compares a received placement digest with the local one, and starts a full sync if the digests have kept differing for a second. A
     /// brief difference is normal while an update is spreading. A lasting difference suggests that an update was missed.
     private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
-        guard remote != digest else {
+        guard remote != placementDigest else {
             placementDiffersSince = nil
             return
         }
@@ -135,7 +135,6 @@ extension GossipMachine {
         guard isAccused else { return }
         var updates: [MemberUpdate] = []
         prependOwnUpdate(&updates)
-        send(.updates(placement: digest, updates), to: peer, on: connection)
+        send(.updates(placement: placementDigest, updates), to: peer, on: connection)
     }
-
 }

@@ -110,8 +110,8 @@ extension GossipMachine {
 
     /// Returns an unused sequence number for a ping.
     mutating func nextSequence() -> UInt64 {
-        sequence &+= 1
-        return sequence
+        lastSequence &+= 1
+        return lastSequence
     }
 
     // MARK: Steps
@@ -148,6 +148,7 @@ extension GossipMachine {
             return scaled(configuration.pingOffsets[step])
         }
         let dialIndex = step - pingCount
+        // The first of these steps exists even if no dials are allowed, because it also asks the relays.
         if dialIndex > 0, dialIndex >= configuration.freshDialsMax {
             return nil
         }
@@ -156,13 +157,13 @@ extension GossipMachine {
 
     private mutating func ping(_ target: PeerID, sequence: UInt64) {
         let updates = takeUpdates()
-        sendOrQueue(.ping(sequence: sequence, placement: digest, updates: updates), to: target)
+        sendOrQueue(.ping(sequence: sequence, placement: placementDigest, updates: updates), to: target)
     }
 
     private mutating func requestIndirectProbes() {
         guard let current = probe else { return }
         let chosen = randomMembers(configuration.indirectProbeCount, except: [current.target]) { $0.status == .alive }
-        probe?.relays = chosen.count
+        probe?.relayCount = chosen.count
         for peer in chosen {
             let updates = takeUpdates()
             sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: updates), to: peer)
@@ -185,14 +186,14 @@ extension GossipMachine {
     /// Returns by how much a failed probe worsens the health score. A relay that cannot reach the target sends a nack. If the nacks are
     /// missing too, this peer may itself be slow or partitioned.
     private func healthPenalty(forFailed probe: Probe) -> Int {
-        switch probe.relays {
+        switch probe.relayCount {
         case 0:
             return 1
         case 1:
             // A single missing nack is ignored, because the relay may be at fault.
             return 0
         default:
-            return max(0, probe.relays - probe.nacks)
+            return max(0, probe.relayCount - probe.nackCount)
         }
     }
 
@@ -210,7 +211,7 @@ extension GossipMachine {
         if let relay = relays[sequence], relay.target == peer {
             relays[sequence] = nil
             let updates = takeUpdates()
-            sendOrQueue(.ack(sequence: relay.sequence, placement: digest, updates: updates), to: relay.requester)
+            sendOrQueue(.ack(sequence: relay.sequence, placement: placementDigest, updates: updates), to: relay.requester)
         }
         if links[peer]?.suspicion?.sequence == sequence {
             clearSuspicion(peer)
@@ -267,7 +268,7 @@ extension GossipMachine {
 
     mutating func handleNack(_ sequence: UInt64) {
         if let current = probe, current.sequence == sequence, !current.isAnswered {
-            probe?.nacks = min(current.relays, current.nacks + 1)
+            probe?.nackCount = min(current.relayCount, current.nackCount + 1)
         }
     }
 }

@@ -124,9 +124,9 @@ extension GossipMachine {
         seedsChanged = true
     }
 
-    /// Backs off from the dial's address if it is a seed. `dial` is `nil` for an accepted connection, in which case nothing happens.
-    mutating func postponeSeedDial(_ dial: Dial?, atLeast pause: Duration) {
-        guard let dial, var seed = seeds[dial.address] else { return }
+    /// Backs off from the dial's address if it is a seed.
+    mutating func postponeSeedDial(_ dial: Dial, atLeast pause: Duration) {
+        guard var seed = seeds[dial.address] else { return }
         let jitter = jitter(forBackoff: seed.backoff)
         seed.dialAt = now + max(pause, seed.backoff) + jitter
         seed.backoff = min(configuration.backoffMax, seed.backoff * 2)

@@ -27,7 +27,7 @@ extension GossipMachine {
         /// When the next regular dial to the member is due.
         var dialAt: Instant?
         /// The number of dials in flight to the member, for any purpose.
-        var dials = 0
+        var dialCount = 0
         /// The delay after the next failed dial, before jitter is added.
         var backoff: Duration
         /// The messages that are waiting for a connection. There are at most `Link.waitingMax`.
@@ -41,7 +41,7 @@ extension GossipMachine {
         /// resends the report until the member raises its incarnation again.
         var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
-        var dialBacks = 0
+        var dialBackCount = 0
         /// When a connection last ended with a protocol error.
         var protocolErrorAt: Instant?
         /// The reconnect delay that followed the last protocol error.
@@ -76,7 +76,7 @@ extension GossipMachine {
         var maxTimeout = Duration.zero
         /// Each timer carries this number, so that timers left over from an earlier suspicion or phase can be recognized and ignored.
         var generation: UInt64 = 0
-        /// The sequence number of the challenges.
+        /// The sequence number of the challenges, or 0 until the first one is sent.
         var sequence: UInt64 = 0
         /// Set if the suspicion began because a full sync listed the member as dead. Challenges carry this report for the member to refute.
         var deathReport: Member?
@@ -119,14 +119,15 @@ extension GossipMachine {
         var step = 0
         var endsAt: Instant
         /// The number of members that were asked to probe the target indirectly.
-        var relays = 0
-        var nacks = 0
+        var relayCount = 0
+        var nackCount = 0
         var isAnswered = false
     }
 
     /// An indirect probe that this peer performs for another member.
     struct Relay: Sendable {
         var requester: PeerID
+        /// The sequence number of the requester's probe, which the forwarded ack or the nack must carry.
         var sequence: UInt64
         var target: PeerID
     }

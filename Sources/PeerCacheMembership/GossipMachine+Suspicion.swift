@@ -27,6 +27,7 @@ extension GossipMachine {
         if let deathReport {
             links.change(peer) { $0.suspicion?.deathReport = deathReport }
         }
+        // Start the periodic challenges, unless they are already running. Each one schedules the next.
         if let suspicion = links[peer]?.suspicion, suspicion.periodicChallenges == 0 {
             sendPeriodicChallenge(peer, generation: suspicion.generation)
         }
@@ -68,6 +69,7 @@ extension GossipMachine {
     private mutating func confirmSuspicion(of peer: PeerID, by accuser: UInt32) {
         guard var suspicion = links[peer]?.suspicion, suspicion.isRunning else { return }
         let isNewAccuser = accuser != MemberUpdate.noAccuser && !suspicion.accusers.contains(accuser)
+        // The list holds the first accuser and up to `confirmations` others. More would not shorten the timeout any further.
         guard isNewAccuser, suspicion.accusers.count <= configuration.confirmations else { return }
 
         suspicion.accusers.append(accuser)
@@ -85,6 +87,7 @@ extension GossipMachine {
 
     /// Returns when the suspicion times out. The timeout falls from its maximum to its minimum with the logarithm of the confirmations.
     private func deadline(of suspicion: Suspicion) -> Instant {
+        // The first accuser started the suspicion, so it does not count as a confirmation.
         let confirmations = suspicion.accusers.count - 1
         var timeout = suspicion.maxTimeout
         if confirmations > 0, configuration.confirmations > 0 {
@@ -194,7 +197,7 @@ extension GossipMachine {
             accused.status = .suspect
         }
         let update = MemberUpdate(accused, accuser: me.id.originTag, withRecord: false)
-        return .ping(sequence: suspicion.sequence, placement: digest, updates: [update])
+        return .ping(sequence: suspicion.sequence, placement: placementDigest, updates: [update])
     }
 
     mutating func challengeOnNewConnection(_ peer: PeerID, on connection: ConnectionID) {

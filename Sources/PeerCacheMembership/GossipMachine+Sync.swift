@@ -27,7 +27,7 @@ extension GossipMachine {
     private static let summaryEntriesMax = 1_024
     private static let requestedSyncInterval = Duration.milliseconds(200)
 
-    var tableDigest: TableDigest { TableDigest(low: digest, high: secondDigest, cutoff: departedCutoff) }
+    var tableDigest: TableDigest { TableDigest(low: placementDigest, high: secondDigest, cutoff: departedCutoff) }
 
     // MARK: Starting
 

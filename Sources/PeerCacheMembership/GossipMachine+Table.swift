@@ -116,13 +116,13 @@ extension GossipMachine {
     /// Includes the member in the counts and digests.
     private mutating func addToTotals(_ member: Member) {
         changeCounts(of: member.status, by: 1)
-        digest &+= member.digestPart
+        placementDigest &+= member.digestPart
         secondDigest &+= member.secondDigestPart
     }
 
     private mutating func removeFromTotals(_ member: Member) {
         changeCounts(of: member.status, by: -1)
-        digest &-= member.digestPart
+        placementDigest &-= member.digestPart
         secondDigest &-= member.secondDigestPart
     }
 
@@ -196,9 +196,9 @@ extension GossipMachine {
         }
         tableChanged = false
 
-        if digest != announcedDigest {
-            announcedDigest = digest
-            emit(.placementChanged(digest: digest))
+        if placementDigest != announcedDigest {
+            announcedDigest = placementDigest
+            emit(.placementChanged(digest: placementDigest))
         }
     }
 

@@ -11,6 +11,7 @@ extension GossipMachine {
     /// The time that this peer takes to catch up after a pause, before it judges other members again.
     private static let pauseRecoveryTime = Duration.seconds(1)
 
+    /// Returns when the next timer or recurring task is due, or `nil` if nothing is scheduled.
     func earliestDeadline() -> Instant? {
         var earliest = timers.earliest ?? .distantFuture
         func include(_ deadline: Instant?) {
@@ -105,8 +106,8 @@ extension GossipMachine {
     }
 
     mutating func nextGeneration() -> UInt64 {
-        generation &+= 1
-        return generation
+        lastGeneration &+= 1
+        return lastGeneration
     }
 
     // MARK: Local health

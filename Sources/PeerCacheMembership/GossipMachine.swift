@@ -35,7 +35,7 @@ package struct GossipMachine: Sendable {
     /// See ``MembershipView/version``.
     var version: UInt64 = 1
     /// The table's checksum (``MembershipView/digest``), which is updated incrementally.
-    var digest: UInt64 = 0
+    var placementDigest: UInt64 = 0
     /// An independent checksum, which only full syncs compare.
     var secondDigest: UInt64 = 0
     /// The digest in the latest `placementChanged` event.
@@ -45,11 +45,13 @@ package struct GossipMachine: Sendable {
 
     // MARK: Connections
 
+    /// The local state for each other member that is present or still connected.
     var links = SortedMap<PeerID, Link>()
     /// The peer at the other end of each open connection.
     var connections = SortedMap<ConnectionID, PeerID>()
     /// The connections that this peer closed recently, oldest first.
     var recentlyClosed: [ClosedConnection] = []
+    /// The dials in flight, keyed by the ID that their connection will have.
     var dials = SortedMap<ConnectionID, Dial>()
     var lastDialID: ConnectionID = 0
     /// A FIFO queue of the members that are waiting to be dialled because `dialsMax` dials are in flight.
@@ -69,7 +71,7 @@ package struct GossipMachine: Sendable {
     /// The indirect probes in progress, keyed by the sequence number of this peer's ping to the target.
     var relays = SortedMap<UInt64, Relay>()
     /// The last sequence number that was used for a ping.
-    var sequence: UInt64 = 0
+    var lastSequence: UInt64 = 0
     /// The local health score, from 0 (healthy) to 7.
     package internal(set) var healthScore = 0
     /// The lower quartile of the round-trip times, or `nil` before the first sample. Unlike a mean, it is not skewed by packet loss.
@@ -86,6 +88,7 @@ package struct GossipMachine: Sendable {
 
     // MARK: Discovery
 
+    /// The addresses that discovery last returned, each with its dial state.
     var seeds = SortedMap<PeerAddress, Seed>()
     var foreignAddresses = SortedMap<PeerAddress, ForeignAddress>()
     /// Addresses at which this peer reached itself, each with the time when it may be dialled again. At most `ownAddressesMax` entries.
@@ -107,6 +110,7 @@ package struct GossipMachine: Sendable {
     var syncs: [SyncSession] = []
     /// When each member first went missing from the received table summaries. Only observers use this.
     var unlisted = SortedMap<PeerID, Instant>()
+    /// The time of the last message or handshake from any member.
     var lastMessageAt: Instant?
     /// The time at which other peers' placement digests started to differ from the local digest. Reset to `nil` when a digest matches.
     var placementDiffersSince: Instant?
@@ -143,12 +147,13 @@ package struct GossipMachine: Sendable {
     var idleCheckAt: Instant?
     var timers = TimerQueue<TimerAction>()
     /// The last generation number that was given to a suspicion or a crash vote.
-    var generation: UInt64 = 0
+    var lastGeneration: UInt64 = 0
     /// When the transport's single timer should deliver the next ``Input/tick``. `nil` before the first input and after stopping.
     package private(set) var nextDeadline: Instant?
 
     // MARK: The current input
 
+    /// The time of the input that is being handled. It never moves backwards.
     var now = Instant.zero
     var effects: [Effect] = []
     /// Whether `commitTableChanges` has a change to the table to commit.
@@ -179,8 +184,8 @@ package struct GossipMachine: Sendable {
         let member = Member(me, status: .alive)
         members[me.id] = member
         originTags[me.id.originTag] = me.id
-        digest = member.digestPart
-        announcedDigest = digest
+        placementDigest = member.digestPart
+        announcedDigest = placementDigest
         secondDigest = member.secondDigestPart
     }
 
@@ -232,6 +237,7 @@ package struct GossipMachine: Sendable {
         }
     }
 
+    /// Advances `now`, starts the recurring tasks on the first input, and detects whether this process was paused.
     private mutating func beginInput(at time: Instant) {
         now = Instant(monotonic: max(time.monotonic, now.monotonic), reading: max(time.reading, now.reading))
         let isFirstInput = probeAt == nil
@@ -244,6 +250,7 @@ package struct GossipMachine: Sendable {
         }
     }
 
+    /// Runs the work that is due after an input, and sets `nextDeadline`.
     private mutating func finishInput() {
         for _ in 0..<Self.passesPerInput {
             runTimers()
@@ -260,7 +267,7 @@ package struct GossipMachine: Sendable {
 
     /// Returns the current member table. O(1), because the storage is shared.
     package func snapshot() -> MembershipView {
-        MembershipView(me: me.id, members: members.values, version: version, digest: digest)
+        MembershipView(me: me.id, members: members.values, version: version, digest: placementDigest)
     }
 
     /// Whether no updates, syncs, suspicions or crash votes are pending. Used by tests.

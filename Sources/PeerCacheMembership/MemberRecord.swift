@@ -4,7 +4,7 @@ package import PeerCacheCore
 package struct MemberRecord: Hashable, Sendable {
     /// The protocol version of this build.
     package static let currentVersion: UInt16 = 4
-    /// The protocol version of commit 2917800d. Connections to peers with a lower ``versionHigh`` are refused.
+    /// The oldest protocol version that this build works with. Connections to peers with a lower ``versionHigh`` are refused.
     package static let oldestSupportedVersion: UInt16 = 4
 
     package var id: PeerID
