@@ -103,9 +103,10 @@ package final class ClusterClock: Sendable {
     /// ``ClusterTime/handleHello(from:reading:weight:members:delay:at:wall:)``.
     package func compare(_ peer: PeerID, _ reading: ClockReading, weight: Int, members: Int, delay: TimeSpan) -> ClusterTime.HandshakeResult
     {
+        // Catch up after a suspension first. Otherwise, the remote clock would seem to be ahead.
         _ = detectSuspension()
-        return updateTime {
-            $0.handleHello(from: peer, reading: reading, weight: weight, members: members, delay: delay, at: adjustedNow, wall: wall)
+        return updateTime { time in
+            time.handleHello(from: peer, reading: reading, weight: weight, members: members, delay: delay, at: adjustedNow, wall: wall)
         }
     }
 

@@ -10,7 +10,7 @@ extension PeerTransport {
 
     /// The hello frame to send. It contains this peer's latest record, because refuting a suspicion raises the record's incarnation.
     var localHello: WireHello {
-        let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
+        let (membership, hello) = state.withLock { ($0.membership, $0.initialHello) }
         var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
         if let membership {
             current.record = membership.myRecord
@@ -46,19 +46,19 @@ extension PeerTransport {
         admission.allowsKeyAgreement(with: host, now: ClusterClock.monotonicNow)
     }
 
-    /// Records that the listener is answering this hello. ``isSelfDial(_:_:)`` uses this to detect that the process has dialled itself.
+    /// Records that the listener is answering this hello, so that ``isSelfDial(_:answeredBy:)`` can recognize this process's own dials.
     func recordHello(_ hello: [UInt8]) {
         state.withLock { state in
-            guard let entry = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
-            state.hellos[entry.key]?.wasReceivedLocally = true
+            guard let entry = state.sentHellos.first(where: { $0.value.bytes == hello }) else { return }
+            state.sentHellos[entry.key]?.wasReceivedLocally = true
         }
     }
 
     /// Whether this process has dialled itself. Comparing IDs is not enough, because a process on a cloned machine has the same ID. This
     /// method also checks that our own listener received the dial's hello, which contains a unique nonce.
-    func isSelfDial(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
+    func isSelfDial(_ dial: ConnectionID, answeredBy peer: PeerID) -> Bool {
         guard peer == configuration.handshake.me else { return false }
-        return state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
+        return state.withLock { $0.sentHellos[dial]?.wasReceivedLocally ?? false }
     }
 
     /// Admits an observer, or returns `false` if there are too many. The observer counts against the limit until its connection closes.
@@ -71,10 +71,11 @@ extension PeerTransport {
     }
 
     /// Makes a connection that has finished its handshake available for requests and gossip.
-    func established(_ connection: PeerConnection) {
-        admission.finished(connection.id)
+    func connectionEstablished(_ connection: PeerConnection) {
+        admission.handshakeFinished(connection.id)
         countsState.withLock { $0.connectionsOpened += 1 }
         directory.add(connection)
+        // The membership protocol keeps no state about observers.
         if connection.role == .observer {
             return
         }
@@ -96,22 +97,22 @@ extension PeerTransport {
         membership.handle(input) { connection.gossipHandled() }
     }
 
-    /// Handles a closed channel. `connection` is `nil` if it was never established.
-    func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ outcome: Outcome) {
-        guard let connection else {
-            // The membership protocol waits for the result of each dial, but does not know of inbound handshakes.
-            if !GossipMachine.isInbound(id) {
-                report(outcome, of: id)
-            }
-            return
+    /// Handles a channel that closed before its connection was established.
+    func handshakeFailed(_ id: ConnectionID, outcome: Outcome) {
+        // The membership protocol waits for the result of each dial, but does not know of inbound handshakes.
+        if !GossipMachine.isInbound(id) {
+            report(outcome, of: id)
         }
+    }
 
+    /// Handles the end of an established connection.
+    func connectionClosed(_ connection: PeerConnection, outcome: Outcome) {
         directory.remove(connection)
         switch connection.role {
         case .observer:
             state.withLock { $0.observerCount -= 1 }
         case .peer:
-            report(outcome, of: id)
+            report(outcome, of: connection.id)
         }
     }
 

@@ -36,6 +36,7 @@ extension PeerTransport {
     /// Listens on the configured port, or else on the first fallback port that is free. The listener does not accept connections yet.
     func bind() async throws -> any Channel {
         let firstPort = configuration.bind.port
+        // Limit the count, so that the last port does not overflow.
         let lastPort = firstPort + min(configuration.fallbackPortCount, UInt16.max - firstPort)
         for port in firstPort..<lastPort {
             do {
@@ -44,6 +45,7 @@ extension PeerTransport {
                 continue
             }
         }
+        // The last port is tried outside the loop, so that its error reaches the caller even if the port is in use.
         return try await bind(port: lastPort)
     }
 
@@ -105,7 +107,7 @@ extension PeerTransport {
         }
 
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
-        state.withLock { $0.hellos[id] = SentHello(bytes: handshake.hello) }
+        state.withLock { $0.sentHellos[id] = SentHello(bytes: handshake.hello) }
         let handshakeTime = max(.nanoseconds(limit.nanosecondsSaturating), Self.handshakeTimeMin)
         let deadline = configuration.group.any().now + handshakeTime
 
@@ -174,22 +176,23 @@ extension PeerTransport {
 
     /// Passes the outcome of a dial or connection to the membership protocol.
     func report(_ outcome: Outcome, of id: ConnectionID) {
-        state.withLock { $0.hellos[id] = nil }
+        state.withLock { $0.sentHellos[id] = nil }
         onOutcome(id, outcome)
         membership?.handle(.connection(id, outcome))
     }
 
     /// Registers an accepted channel and returns its ID. Returns `nil` if there are too many channels or the transport has stopped.
     private func admit(_ channel: any Channel) -> ConnectionID? {
-        guard let (id, displaced) = admission.begin(channel) else {
+        guard let admitted = admission.admit(channel) else {
             countsState.withLock { $0.handshakesRefused += 1 }
             return nil
         }
-        if let displaced {
+        if let displaced = admitted.displaced {
             countsState.withLock { $0.handshakesRefused += 1 }
             displaced.close(promise: nil)
         }
-        channel.closeFuture.whenComplete { _ in self.admission.ended(id) }
+        let id = admitted.id
+        channel.closeFuture.whenComplete { _ in self.admission.channelClosed(id) }
         return track(channel) ? id : nil
     }
 

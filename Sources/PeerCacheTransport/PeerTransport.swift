@@ -42,9 +42,10 @@ package final class PeerTransport: Sendable {
         var listener: (any Channel)?
         /// All open channels, including those that have not finished the handshake.
         var channels: [ObjectIdentifier: any Channel] = [:]
-        var hello: WireHello?
-        /// The hello that each pending dial has sent.
-        var hellos: [ConnectionID: SentHello] = [:]
+        /// The hello frame as of ``PeerTransport/start()``. `localHello` brings it up to date for each connection.
+        var initialHello: WireHello?
+        /// The first handshake message of each pending dial.
+        var sentHellos: [ConnectionID: SentHello] = [:]
         var observerCount = 0
         /// The time of the last warning that no more connections can be opened.
         var shortageWarningAt: MonotonicTime?
@@ -145,7 +146,7 @@ package final class PeerTransport: Sendable {
         state.withLock { state in
             state.membership = membership
             state.listener = listener
-            state.hello = WireHello(record: record, settings: configuration.settings)
+            state.initialHello = WireHello(record: record, settings: configuration.settings)
         }
         // Start accepting connections. This had to wait until the membership driver existed.
         try await listener?.setOption(.autoRead, value: true).get()

@@ -15,12 +15,12 @@ package struct ChunkWindow: Sendable {
     /// The maximum window, in chunks. This is 6 MiB, which takes 50 ms to send at one gigabit per second.
     package static let sizeMax = 24
     /// The length of a period, in chunks. The shortest round trip is measured afresh in each period, because the link may change.
-    private static let period = 512
+    private static let chunksPerPeriod = 512
 
     /// The number of chunks that may be unacknowledged at a time.
     package private(set) var size = 1
     /// The unacknowledged chunks, oldest first. Only full-size chunks are timed.
-    private var sent = Deque<SentChunk>()
+    private var unacknowledged = Deque<SentChunk>()
     private var lastAcknowledgedAt = MonotonicTime.distantPast
     /// The shortest round trip of the last two periods.
     private var minRoundTrip = TimeSpan.max
@@ -33,26 +33,28 @@ package struct ChunkWindow: Sendable {
 
     package init() {}
 
-    package var isOpen: Bool { sent.count < size }
+    package var isOpen: Bool { unacknowledged.count < size }
 
     /// The time at which the sender started waiting for an acknowledgement. `nil` if the window has room for another chunk.
     package var waitingSince: MonotonicTime? {
-        guard !isOpen, let oldest = sent.first else { return nil }
+        guard !isOpen, let oldest = unacknowledged.first else { return nil }
         return max(oldest.sentAt, lastAcknowledgedAt)
     }
 
     package mutating func sent(at now: MonotonicTime, isFullSize: Bool = true) {
-        sent.append(SentChunk(sentAt: now, isFullSize: isFullSize))
+        unacknowledged.append(SentChunk(sentAt: now, isFullSize: isFullSize))
     }
 
     /// Records that the peer acknowledged `count` chunks. The count is clamped to the number that are outstanding.
     package mutating func acknowledged(_ count: Int, at now: MonotonicTime) {
+        // The window grows only if it was full, because otherwise it was not what limited the sender.
         let wasFull = !isOpen
-        for _ in 0..<min(max(0, count), sent.count) {
-            guard let chunk = sent.popFirst() else { return }
+        for _ in 0..<min(max(0, count), unacknowledged.count) {
+            guard let chunk = unacknowledged.popFirst() else { return }
             lastAcknowledgedAt = now
             if chunk.isFullSize {
-                recordRoundTrip(max(.nanoseconds(1), now - chunk.sentAt), wasFull: wasFull)
+                let roundTrip = max(.nanoseconds(1), now - chunk.sentAt)
+                recordRoundTrip(roundTrip, wasFull: wasFull)
             }
         }
     }
@@ -70,7 +72,7 @@ package struct ChunkWindow: Sendable {
         periodChunkCount += 1
         minRoundTrip = min(minRoundTrip, time)
         periodMinRoundTrip = min(periodMinRoundTrip, time)
-        if periodChunkCount == Self.period {
+        if periodChunkCount == Self.chunksPerPeriod {
             startPeriod()
         }
 

@@ -11,7 +11,9 @@ package struct FrameOpener: Sendable {
     /// The largest payload buffer that is kept for reuse.
     private static let retainedBytesMax = 64 * 1024
 
+    /// The number of the next frame, which is its nonce.
     private var number: UInt64
+    /// The epoch of the last frame. It is replaced when the frame number reaches the next key rotation.
     private var epoch: FrameEpoch
     /// The last payload. Its storage is reused for the next frame if it is uniquely referenced.
     private var payload = ByteBuffer()

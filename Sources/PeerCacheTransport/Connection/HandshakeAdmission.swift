@@ -19,6 +19,13 @@ final class HandshakeAdmission: Sendable {
     /// applies only while more than half of `agreementsPerSecond`, the budget for all addresses, is used up.
     static let agreementsPerHostMax = 50
 
+    /// The result of admitting a channel.
+    struct Admitted {
+        let id: ConnectionID
+        /// An older channel whose handshake has to make room. The caller must close it.
+        let displaced: (any Channel)?
+    }
+
     private struct Pending {
         let id: ConnectionID
         let host: String
@@ -26,8 +33,8 @@ final class HandshakeAdmission: Sendable {
     }
 
     private struct State {
-        var nextID: UInt64 = 0
-        var count = 0
+        var lastID: UInt64 = 0
+        var connectionCount = 0
         /// The pending handshakes, oldest first.
         var pending: [Pending] = []
         /// The token bucket that limits the rate of key agreements.
@@ -48,33 +55,33 @@ final class HandshakeAdmission: Sendable {
 
     private let state = Lock(State())
 
-    /// Registers an accepted channel. If it is admitted, the caller must later call ``finished(_:)`` and ``ended(_:)``.
-    /// - Returns: `nil` if there are too many connections. Otherwise the channel's ID, and possibly an older channel to close.
-    func begin(_ channel: any Channel) -> (id: ConnectionID, displaced: (any Channel)?)? {
+    /// Registers an accepted channel. If it is admitted, the caller must later call ``channelClosed(_:)``.
+    /// - Returns: `nil` if there are too many connections.
+    func admit(_ channel: any Channel) -> Admitted? {
         let host = channel.remoteAddress?.ipAddress ?? ""
         return state.withLock { state in
-            guard state.count < Self.connectionsMax else { return nil }
+            guard state.connectionCount < Self.connectionsMax else { return nil }
             var displaced: (any Channel)?
             if let index = state.indexToDisplace(for: host) {
                 displaced = state.pending.remove(at: index).channel
             }
 
-            state.count += 1
-            state.nextID &+= 1
-            let id = GossipMachine.inbound(state.nextID)
+            state.connectionCount += 1
+            state.lastID &+= 1
+            let id = GossipMachine.inbound(state.lastID)
             state.pending.append(Pending(id: id, host: host, channel: channel))
-            return (id, displaced)
+            return Admitted(id: id, displaced: displaced)
         }
     }
 
     /// Records that the remote peer has authenticated.
-    func finished(_ id: ConnectionID) {
+    func handshakeFinished(_ id: ConnectionID) {
         state.withLock { state in state.pending.removeAll { $0.id == id } }
     }
 
-    func ended(_ id: ConnectionID) {
+    func channelClosed(_ id: ConnectionID) {
         state.withLock { state in
-            state.count -= 1
+            state.connectionCount -= 1
             state.pending.removeAll { $0.id == id }
         }
     }
@@ -92,11 +99,11 @@ final class HandshakeAdmission: Sendable {
                 state.countedSince = now
             }
 
-            let count = state.agreementsByHost[host, default: 0]
-            let requiredTokens = count < Self.agreementsPerHostMax ? 1 : capacity / 2
+            let hostAgreementCount = state.agreementsByHost[host, default: 0]
+            let requiredTokens = hostAgreementCount < Self.agreementsPerHostMax ? 1 : capacity / 2
             guard state.tokens >= requiredTokens else { return false }
             state.tokens -= 1
-            state.agreementsByHost[host] = count + 1
+            state.agreementsByHost[host] = hostAgreementCount + 1
             return true
         }
     }

@@ -3,6 +3,7 @@ internal import PeerCacheCore
 
 /// The memory budget for large values. It tracks the bytes in use and the senders that are waiting for a reservation.
 struct LargeValueBudget {
+    /// The bytes that are reserved or belong to values that are being sent.
     var bytes = 0
     var waiting = Deque<PendingReservation>()
     /// Whether `grantReservations()` is running. Further calls then return at once, because the running call processes the whole queue.
@@ -34,6 +35,7 @@ struct LargeValueBudget {
         var expired: [PendingReservation] = []
         var kept = Deque<PendingReservation>()
         var abandonedBytes = 0
+        // Start with the newest, so that the oldest abandoned reservations are the ones that exceed the limit.
         for reservation in waiting.reversed() {
             let wasAbandoned = reservation.isAbandoned?() == true
             if wasAbandoned {

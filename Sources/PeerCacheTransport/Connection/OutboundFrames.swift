@@ -17,14 +17,16 @@ package struct OutboundFrames {
     static let blockBytes = 128 * 1024
     private static let capacityMin = 1024
 
+    /// The blocks that accept no more items, oldest first.
     private var fullBlocks = Deque<Block>()
-    private var fullBytes = 0
+    private var fullBlockBytes = 0
     /// The block that is being filled.
     private var buffer = ByteBuffer()
     /// The offset of the frame that is being filled.
     private var frameStart = 0
+    /// The offsets of all frames in `buffer`. If there are none, the buffer may still hold bytes that have been sent.
     private var frameStarts: [Int] = []
-    private var frameItems = 0
+    private var frameItemCount = 0
     /// The initial capacity of the next buffer, which follows the size of the last one.
     private var capacityHint = Self.capacityMin
     /// The kind of the last request, for its metrics and for decoding its response.
@@ -37,7 +39,7 @@ package struct OutboundFrames {
     package init() {}
 
     package var isEmpty: Bool { frameStarts.isEmpty && fullBlocks.isEmpty }
-    package var byteCount: Int { fullBytes + buffer.readableBytes }
+    package var byteCount: Int { fullBlockBytes + buffer.readableBytes }
 
     package mutating func append(_ request: WireRequest) {
         lastKind = request.kind
@@ -109,7 +111,7 @@ package struct OutboundFrames {
     /// headers are written last, so that a frame's clock reading is never older than the stamps in that frame.
     mutating func takeBlock(reading: ClockReading) -> ByteBuffer {
         if var block = fullBlocks.popFirst() {
-            fullBytes -= block.buffer.readableBytes
+            fullBlockBytes -= block.buffer.readableBytes
             Self.writeHeaders(into: &block.buffer, frameStarts: block.frameStarts, reading: reading)
             return block.buffer
         }
@@ -117,7 +119,8 @@ package struct OutboundFrames {
         Self.writeHeaders(into: &buffer, frameStarts: frameStarts, reading: reading)
         let taken = buffer
         // Leave room for the authentication tag of an encrypted frame.
-        capacityHint = max(Self.capacityMin, min(taken.readableBytes + AESGCM.tagBytes, WireLimits.frameBytesTarget))
+        let sealedBytes = taken.readableBytes + AESGCM.tagBytes
+        capacityHint = max(Self.capacityMin, min(sealedBytes, WireLimits.frameBytesTarget))
         buffer = ByteBuffer()
         frameStarts.removeAll(keepingCapacity: true)
         return taken
@@ -152,7 +155,7 @@ package struct OutboundFrames {
             startFrame()
         }
 
-        frameItems += 1
+        frameItemCount += 1
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { bytes in
             guard let base = bytes.baseAddress else { return 0 }
             write(base)
@@ -162,18 +165,18 @@ package struct OutboundFrames {
 
     private func frameHasRoom(for count: Int) -> Bool {
         let frameBytes = buffer.writerIndex - frameStart
-        return frameBytes + count <= WireLimits.frameBytesTarget && frameItems < WireLimits.frameItemsTarget
+        return frameBytes + count <= WireLimits.frameBytesTarget && frameItemCount < WireLimits.frameItemsTarget
     }
 
     private mutating func startFrame() {
         frameStart = buffer.writerIndex
-        frameItems = 0
+        frameItemCount = 0
         frameStarts.append(frameStart)
         buffer.writeRepeatingByte(0, count: WireEncoder.headerBytes)
     }
 
     private mutating func finishBlock() {
-        fullBytes += buffer.readableBytes
+        fullBlockBytes += buffer.readableBytes
         fullBlocks.append(Block(buffer: buffer, frameStarts: frameStarts))
         buffer = ByteBuffer()
         frameStarts = []

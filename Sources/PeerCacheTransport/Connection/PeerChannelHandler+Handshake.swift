@@ -45,7 +45,7 @@ extension PeerChannelHandler {
         var handshake = handshake
         do throws(HandshakeError) {
             let (finish, result) = try handshake.handle(answer: answer)
-            if transport.isSelfDial(id, result.peer) {
+            if transport.isSelfDial(id, answeredBy: result.peer) {
                 fail(.foreign(.isSelf), context)
                 return .stopped
             }
@@ -108,7 +108,7 @@ extension PeerChannelHandler {
         splitter = FrameSplitter(cipher?.opener)
         phase = .hello(result, cipher?.sealer)
         if !defersHello(after: result) {
-            sendHello(after: finish, cipher?.sealer, context)
+            sendHello(after: finish, sealedBy: cipher?.sealer, context)
         } else if !finish.isEmpty {
             write(finish, context)
         }
@@ -116,14 +116,14 @@ extension PeerChannelHandler {
 
     /// Whether this side sends its hello frame only after it has checked the protocol version in the other side's hello frame.
     ///
-    /// Commit 2917800d and unsupported releases all negotiate version 1, so only their hello frames distinguish them. An unsupported peer
-    /// that received a hello frame would make this peer a member and assign slots to it. The negotiated version is the highest version of
-    /// at least one side, so the two sides never wait for each other.
+    /// The oldest supported release and the unsupported ones all negotiate version 1, so only their hello frames distinguish them. An
+    /// unsupported peer that received a hello frame would make this peer a member and assign slots to it. The negotiated version is the
+    /// highest version of at least one side, so the two sides never wait for each other.
     private func defersHello(after result: HandshakeResult) -> Bool {
         result.version < transport.configuration.handshake.versions.upperBound
     }
 
-    private func sendHello(after finish: [UInt8], _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+    private func sendHello(after finish: [UInt8], sealedBy sealer: FrameSealer?, _ context: ChannelHandlerContext) {
         var frames = OutboundFrames()
         frames.append(transport.localHello)
         var bytes = context.channel.allocator.buffer(bytes: finish)
@@ -136,6 +136,8 @@ extension PeerChannelHandler {
         return sealer.number(plaintext).sealed()
     }
 
+    /// Sends the refusal, if the step has one, and closes the channel. The outcome is the same for every reason, because the outcome of a
+    /// failed inbound handshake is not reported.
     private func refuse(_ step: ListenerStep, _ context: ChannelHandlerContext) {
         if case .refuse(let answer, _) = step {
             write(answer, context)
@@ -174,14 +176,14 @@ extension PeerChannelHandler {
     // MARK: The hello frame
 
     /// Checks the other side's hello frame, and opens the connection if the two peers are compatible.
-    func handleHello(_ hello: WireHello, after result: HandshakeResult, _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+    func handleHello(_ hello: WireHello, after result: HandshakeResult, sealer: FrameSealer?, _ context: ChannelHandlerContext) {
         let role = result.role
         guard hello.record.versionHigh >= MemberRecord.oldestSupportedVersion else {
             rejectOutdatedPeer(hello, role: role, context)
             return
         }
         if defersHello(after: result) {
-            sendHello(after: [], sealer, context)
+            sendHello(after: [], sealedBy: sealer, context)
             guard case .hello = phase else { return }  // A failed write ends the connection.
         }
 
@@ -261,8 +263,8 @@ extension PeerChannelHandler {
 
         // The handler is notified both before and after the connection enters the directory. See `MessageHandler.opened(_:)`.
         transport.requestHandler.opened(connection)
-        transport.established(connection)
-        guard case .open = phase else { return }  // `established` closes the connection if a test partitioned the peer.
+        transport.connectionEstablished(connection)
+        guard case .open = phase else { return }  // The transport closes the connection if a test partitioned the peer.
         transport.requestHandler.opened(connection)
         connection.readStarted()
     }

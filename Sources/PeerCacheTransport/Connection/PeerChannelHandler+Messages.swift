@@ -10,7 +10,7 @@ extension PeerChannelHandler {
     func handle(_ message: WireMessage, _ context: ChannelHandlerContext) throws(WireError) {
         if case .hello(let result, let sealer) = phase {
             guard case .hello(let hello) = message, hello.record.id == result.peer else { throw .misplacedHello }
-            handleHello(hello, after: result, sealer, context)
+            handleHello(hello, after: result, sealer: sealer, context)
             return
         }
         guard let connection, !isClosing else { return }
@@ -39,6 +39,7 @@ extension PeerChannelHandler {
         case .gossip(let gossip):
             transport.received(gossip, on: connection)
         case .goodbye(let goodbye):
+            // A duplicate stays open until its pending responses have arrived. Setting `outcome` would close it after this frame.
             if goodbye == .duplicate {
                 isDuplicate = true
                 transport.directory.retire(connection.id)
@@ -138,6 +139,7 @@ extension PeerChannelHandler {
         }
     }
 
+    /// Responds with an error status. An ID of zero means that the sender expects no response.
     private func reject(_ id: UInt64, with status: ResponseStatus, on connection: PeerConnection) {
         if id != 0 {
             connection.respond(WireResponse(id: id, status: status))

@@ -23,8 +23,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
     let id: ConnectionID
     let transport: PeerTransport
     var phase: Phase
+    /// The received bytes that the handshake has not consumed yet.
     var handshakeBytes = ByteBuffer()
     var splitter = FrameSplitter()
+    /// Whether `readFrames` is running, which it checks to detect a reentrant call.
     private var isReadingFrames = false
     /// The decoder uses 64 KiB, so it is created only after the handshake.
     private lazy var decoder = WireDecoder()
@@ -32,8 +34,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Why the connection is ending, for the membership protocol. It is `nil` until a reason is known.
     var outcome: Outcome?
     var handshakeTimer: Scheduled<Void>?
+    /// When the channel became active. The time since then bounds the age of the clock reading in the hello frame.
     var connectedAt = MonotonicTime.zero
-    private let deadline: NIODeadline
+    /// The time by which a dial must have finished its handshake. It is `.distantFuture` for an accepted channel.
+    private let dialDeadline: NIODeadline
     /// Whether the remote peer is closing this connection as a duplicate.
     var isDuplicate = false
     /// The number of requests that the current socket read has delivered.
@@ -47,7 +51,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// - Parameter deadline: The deadline for the handshake. If `handshakeTimeout` expires earlier, it applies instead.
     init(id: ConnectionID, transport: PeerTransport, phase: Phase, deadline: NIODeadline = .distantFuture) {
         self.id = id
-        self.deadline = deadline
+        dialDeadline = deadline
         self.transport = transport
         self.phase = phase
         assembly = ValueAssembly(limits: transport.limits)
@@ -65,7 +69,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         let channel = context.channel
         connectedAt = ClusterClock.monotonicNow
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
-        let handshakeDeadline = min(deadline, context.eventLoop.now + Self.handshakeTimeout)
+        let handshakeDeadline = min(dialDeadline, context.eventLoop.now + Self.handshakeTimeout)
         handshakeTimer = context.eventLoop.scheduleTask(deadline: handshakeDeadline) {
             // Report a timeout, because a refusal would suggest a crash. A paused peer's kernel still accepts connections.
             handler.value.recordOutcome(.timedOut)
@@ -90,6 +94,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .ended:
             return
         }
+        // Check the phase again, because the handshake may have just finished and left the first frames in `bytes`.
         switch phase {
         case .open(let connection):
             connection.readStarted()
@@ -97,7 +102,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             readFrames(bytes, context)
         case .hello:
             readFrames(bytes, context)
-        default:
+        case .dialing, .listening, .ended:
             break
         }
     }
@@ -132,9 +137,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .open(let connection):
             connection.closed()
             transport.requestHandler.closed(connection)
-            transport.ended(id, connection, finalOutcome(of: connection))
+            transport.connectionClosed(connection, outcome: finalOutcome(of: connection))
         case .dialing, .listening, .hello:
-            transport.ended(id, nil, unfinishedHandshakeOutcome)
+            transport.handshakeFailed(id, outcome: unfinishedHandshakeOutcome)
         case .ended:
             break
         }

@@ -80,6 +80,7 @@ extension PeerConnection {
                     requestID.store(id, ordering: .relaxed)
                     encode(id, &frames)
                 }
+                // If the task was cancelled before the request was registered, `onCancel` found nothing to cancel.
                 if isSent, Task.isCancelled, cancellation != .ignore {
                     cancel(requestID)
                 }
@@ -126,6 +127,7 @@ extension PeerConnection {
             return nil
         }
 
+        // A queued value counts against the budget by itself, and a refused one needs no memory.
         if let large = options.large {
             releaseReservation(bytes: large.readableBytes)
         }

@@ -23,6 +23,7 @@ extension PeerConnection {
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
 
+    /// Whether the connection is quiet enough for direct writes. Calls that the latest read has answered count too.
     private func hasFewCalls(_ state: borrowing State) -> Bool {
         max(state.table.count, state.responsesRead) <= Self.directCallsMax
     }
@@ -104,6 +105,7 @@ extension PeerConnection {
 
         round.hasMore = !state.frames.isEmpty || state.canSendChunk
         state.isFlushScheduled = round.hasMore || state.isReading
+        // Any write may leave bytes in the channel. Ask the channel only if the answer could allow direct writes again.
         if round.urgent != nil || round.block != nil {
             state.mayHaveBufferedBytes = true
         } else if state.mayHaveBufferedBytes, hasFewCalls(state) {

@@ -7,13 +7,17 @@ extension PeerConnection {
     struct State {
         var gossip = GossipQueue()
         var frames: OutboundFrames
+        /// The requests that are waiting for a response.
         var table: RequestTable<PendingCall>
+        /// The values that are being sent in chunks, oldest first.
         var largeValues = Deque<LargeValue>()
+        /// Lets the chunks of requests and of responses take turns.
         var lastChunkWasResponse = false
         var budget = LargeValueBudget()
         var window = ChunkWindow()
         /// The number of received chunks that have not been acknowledged yet.
         var chunksToAcknowledge = 0
+        /// Whether a flush will follow without a sender scheduling one. This also holds during a read and while the channel is unwritable.
         var isFlushScheduled = false
         /// The socket that senders use to bypass the event loop. `nil` if the connection is closed or file descriptors are scarce.
         var directSocket: DirectSocket?
@@ -77,6 +81,7 @@ extension PeerConnection {
 
     /// The progress of a graceful close. The connection first rejects new requests, then exchanges goodbyes, and then closes.
     struct CloseState {
+        /// When the channel closes at the latest. It is `nil` until the close begins.
         var deadline: MonotonicTime?
         var hasSentGoodbye = false
         var hasReceivedGoodbye = false

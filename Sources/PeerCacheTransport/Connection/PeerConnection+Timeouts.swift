@@ -3,9 +3,6 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 
 /// Fails requests and closes the connection when the peer is unresponsive or slow.
-///
-/// A peer that has been silent for two fifths of ``ConnectionLimits/unresponsiveTimeout`` is sent a liveness probe. It has the other three
-/// fifths to answer.
 extension PeerConnection {
     /// Fails requests that have timed out, and closes the connection if it is making no progress.
     func sweep(now: MonotonicTime) {
@@ -44,13 +41,19 @@ extension PeerConnection {
 
     private var unresponsiveTimeout: TimeSpan { TimeSpan(limits.unresponsiveTimeout) }
 
+    /// A peer that has been silent for this long is sent a liveness probe.
+    private var silenceBeforeProbe: TimeSpan { unresponsiveTimeout * 2 / 5 }
+
+    /// The peer has the rest of `unresponsiveTimeout` to answer the probe.
+    private var probeTimeout: TimeSpan { unresponsiveTimeout * 3 / 5 }
+
     private func updateResponsiveness(_ state: inout State, now: MonotonicTime) {
         if let silence = state.silence {
             state.unansweredFor = now - silence.probedAt
         } else {
             state.unansweredFor = .zero
         }
-        let isProbeOverdue = state.unansweredFor > unresponsiveTimeout * 3 / 5
+        let isProbeOverdue = state.unansweredFor > probeTimeout
         state.isUnresponsive = isProbeOverdue && now - state.lastReceivedAt > unresponsiveTimeout
     }
 
@@ -78,7 +81,7 @@ extension PeerConnection {
     /// Returns whether requests are waiting for a peer that has gone silent. An unanswered probe is not repeated, because TCP is reliable.
     private func needsLivenessProbe(_ state: borrowing State, now: MonotonicTime) -> Bool {
         guard state.table.count > 0, state.silence == nil else { return false }
-        let idleCutoff = now - unresponsiveTimeout * 2 / 5
+        let idleCutoff = now - silenceBeforeProbe
         if state.lastReceivedAt < idleCutoff {
             return true
         }

@@ -25,8 +25,10 @@ package struct RequestTable<Waiter> {
     }
 
     private var entries: [Entry] = []
+    /// The head of the list of free entries.
     private var firstFree: Int?
     private let countMax: Int
+    /// The number of requests in flight.
     package private(set) var count = 0
 
     package init(countMax: Int) {
@@ -45,7 +47,7 @@ package struct RequestTable<Waiter> {
     ) -> UInt64? {
         guard count < countMax || ignoresLimit else { return nil }
         count += 1
-        var index = entries.count
+        let index: Int
         if let freeIndex = firstFree, case .free(let next) = entries[freeIndex].state {
             index = freeIndex
             firstFree = next
@@ -54,6 +56,7 @@ package struct RequestTable<Waiter> {
             entries[index].silenceLimit = silenceLimit
             entries[index].state = .waiting(waiter)
         } else {
+            index = entries.count
             entries.append(
                 Entry(
                     generation: 1,
@@ -131,6 +134,7 @@ package struct RequestTable<Waiter> {
         count -= 1
     }
 
+    /// Returns the entry of a request that is in flight. This reverses ``id(index:generation:)``.
     private func index(of id: UInt64) -> Int? {
         let index = Int(UInt32(truncatingIfNeeded: id)) - 1
         let generation = UInt32(id >> UInt32.bitWidth)

@@ -37,6 +37,7 @@ package struct ValueAssembly {
     }
 
     private var partialValues: [PartialValue] = []
+    /// The total announced size of the partial values.
     private var byteCount = 0
     private let limits: ConnectionLimits
 
@@ -50,6 +51,7 @@ package struct ValueAssembly {
         let part = PartialValue(id: id, header: header, bytes: bytes, startedAt: now)
         guard index(id: id, isResponse: part.isResponse) == nil else { return false }
         guard bytes <= limits.assemblyBytesMax - byteCount else { return false }
+        // Only requests are counted. The number of responses is already limited by this peer's own requests in flight.
         if !part.isResponse, partialValues.count(where: { !$0.isResponse }) >= limits.assembliesMax {
             return false
         }

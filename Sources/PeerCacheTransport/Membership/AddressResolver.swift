@@ -107,8 +107,8 @@ package enum AddressResolver {
             guard let output = known(input) else { return nil }
             return .success(output)
         }
-        var missing = results.count { $0 == nil }
-        if missing == 0 {
+        var pendingCount = results.count { $0 == nil }
+        if pendingCount == 0 {
             return results
         }
 
@@ -130,8 +130,8 @@ package enum AddressResolver {
 
         for await (index, result) in stream {
             results[index] = result
-            missing -= 1
-            if missing == 0 {
+            pendingCount -= 1
+            if pendingCount == 0 {
                 break
             }
         }

@@ -10,8 +10,8 @@ package final class ConnectionDirectory: Sendable {
         var byPeer: [PeerID: [PeerConnection]] = [:]
         /// Each peer's preferred connection, sorted by peer ID. Broadcasts iterate over this array. Lookups use it too, because searching a
         /// small array is faster than a hash table lookup.
-        var all: [PeerConnection] = []
-        /// The peer IDs of the connections in `all`.
+        var preferred: [PeerConnection] = []
+        /// The peer IDs of the connections in `preferred`.
         var peers: [PeerID] = []
         /// The time at which each disconnected peer lost its connection.
         var disconnectedAt: [PeerID: MonotonicTime] = [:]
@@ -27,11 +27,11 @@ package final class ConnectionDirectory: Sendable {
             rebuildSortedLists()
         }
 
-        /// Derives `all` and `peers` from `byPeer`.
+        /// Derives `preferred` and `peers` from `byPeer`.
         mutating func rebuildSortedLists() {
             let sortedByPeer = byPeer.sorted { $0.key < $1.key }
-            all = sortedByPeer.compactMap(\.value.first)
-            peers = all.map(\.peer)
+            preferred = sortedByPeer.compactMap(\.value.first)
+            peers = preferred.map(\.peer)
         }
     }
 
@@ -48,7 +48,7 @@ package final class ConnectionDirectory: Sendable {
         state.withLock { state in
             let index = state.peers.partitioningIndex { $0 >= peer }
             guard index < state.peers.count, state.peers[index] == peer else { return nil }
-            return state.all[index]
+            return state.preferred[index]
         }
     }
 
@@ -77,7 +77,7 @@ package final class ConnectionDirectory: Sendable {
 
     /// Returns one connection for each connected peer, sorted by peer ID. O(1).
     package func all() -> [PeerConnection] {
-        state.withLock { $0.all }
+        state.withLock { $0.preferred }
     }
 
     /// Returns the connections from observers, sorted by connection ID. O(connections).

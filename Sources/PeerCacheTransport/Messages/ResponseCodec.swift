@@ -34,6 +34,7 @@ extension Response {
         case (.noLoader, _):
             self = .noLoader(miss: wire.miss)
         case (.load, _):
+            // The sender sets the TTL field exactly if it includes an old value.
             let hasOldValue = wire.ttl != nil
             let oldValue = hasOldValue ? FoundValue(value, describedBy: wire) : nil
             self = .load(lease: wire.lease, replacing: oldValue, miss: wire.miss)
@@ -72,8 +73,13 @@ extension Response {
             return .everywhere(value, wire.stamp, schema: wire.schema)
         case .listKeys, .slotReport, .pull, .compare, .seal, .status, .lock, .takeFromRateLimit, .renewNear:
             return .body(value)
-        default:
+        case .clear, .removeTags, .renewLease, .reportReads, .announceCaches, .unlock, .validate:
             return .ok
+        case .invalidateBuckets, .handOffDirtyBuckets, .publish:
+            return .ok
+        case .replicate, .quorumStore:
+            // The initializer decodes these as `applied`, whatever their status.
+            return .applied(wire.status, wire.stamp)
         }
     }
 
