@@ -8,6 +8,9 @@ extension Substring {
         guard let last = lastIndex(where: { !isBlank($0) }) else { return "" }
         return self[...last].drop(while: isBlank)
     }
+
+    /// An entity tag without the `W/` that marks it as weak.
+    var withoutWeakPrefix: Substring { hasPrefix("W/") ? dropFirst(2) : self }
 }
 
 extension HTTPField.Name {

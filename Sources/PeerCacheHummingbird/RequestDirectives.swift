@@ -141,10 +141,6 @@ extension String {
     }
 }
 
-extension Substring {
-    var withoutWeakPrefix: Substring { hasPrefix("W/") ? dropFirst(2) : self }
-}
-
 extension Request {
     /// The request without its conditional headers. With those headers, the handler could return a 304, which other clients cannot use.
     var unconditional: Request {

@@ -113,35 +113,3 @@ struct WriteRequest {
         }
     }
 }
-
-/// The memory that an unfinished write has allocated so far. The write releases the lock between attempts, but keeps this memory.
-/// Otherwise, a large value might never get all its pieces.
-struct PendingWrite: Sendable {
-    var entry: UInt32 = 0
-    /// The first chunk, which is the only one unless the value is long.
-    var chunk: UInt32 = 0
-    /// The head of the chain of further pieces, which are allocated from last to first.
-    var pieces: UInt32 = 0
-    var pieceCount = 0
-
-    var isEmpty: Bool { entry == 0 && chunk == 0 && pieces == 0 }
-}
-
-/// Where an attempt to write looks for memory if the store is full. A write moves down this list as its attempts fail.
-enum RoomStrategy: Sendable {
-    /// Evict from another shard if that shard has much older values.
-    case preferDonor
-    /// Evict from the key's own shard, and turn to other shards only if it has nothing left.
-    case preferOwnShard
-    /// Other shards cannot free any more memory, so discard the write if it does not fit.
-    case lastAttempt
-}
-
-/// The outcome of one attempt to write to a shard.
-enum WriteStep: Sendable {
-    case done(WriteResult, Stamp)
-    /// The shard has evicted as much as it may without releasing its lock. The caller must retry.
-    case retry
-    /// The caller must free a page in another shard, trying `donor` first. Nothing was stamped or stored, but evictions may have occurred.
-    case blocked(donor: Int)
-}

@@ -1,17 +1,6 @@
 package import PeerCacheCore
 internal import Synchronization
 
-/// Records that a tag was removed. The removal applies to all values with this tag that were stamped at or before `clock`.
-package struct TagRemovalRecord: Hashable, Sendable {
-    package var tag: HashedTag
-    package var clock: ClockReading
-
-    package init(tag: HashedTag, clock: ClockReading) {
-        self.tag = tag
-        self.clock = clock
-    }
-}
-
 /// Records the recent tag removals of all caches in a store. Each removed tag of a cache has its own record, so lookups are exact.
 ///
 /// Removing a tag only adds a record here. The store, the near cache and shared loads check a value's tags against the log before they
