@@ -54,14 +54,14 @@ final class MessagePackSource {
         var open: [OpenContainer] = []
         repeat {
             let (item, next) = try item(at: offset)
-            let elements = item.elements
+            let elementCount = item.elementCount
             // Every element takes at least one byte, so a container cannot have more elements than there are bytes left.
-            guard elements <= bytes.count - next, open.count <= Nesting.containersMax else {
+            guard elementCount <= bytes.count - next, open.count <= Nesting.containersMax else {
                 throw Malformed(offset: offset)
             }
 
-            if elements > 0 {
-                open.append(OpenContainer(index: containers.count, remainingElements: elements))
+            if elementCount > 0 {
+                open.append(OpenContainer(index: containers.count, remainingElements: elementCount))
                 containers.append(Container(start: offset, end: next))
                 depth = max(depth, open.count)
             } else {
@@ -161,7 +161,7 @@ final class MessagePackSource {
     /// Returns the end offset of the item at `offset`, including any nested elements.
     func end(of offset: Int) throws -> Int {
         let (item, next) = try item(at: offset)
-        if item.elements == 0 {
+        if item.elementCount == 0 {
             return next
         }
         let index = containers.partitioningIndex { $0.start >= offset }
@@ -201,7 +201,7 @@ final class MessagePackSource {
 
 extension MessagePackSource.Item {
     /// The number of items that this item directly contains.
-    fileprivate var elements: Int {
+    fileprivate var elementCount: Int {
         switch self {
         case .array(let count):
             count

@@ -13,8 +13,8 @@ package struct Nesting {
     private static let levelsPerContainer = 4
 
     private let limit: Int
-    private var containers = 0
-    private var levels = 0
+    private var containerCount = 0
+    private var levelCount = 0
 
     init(containersMax: Int = Self.containersMax) {
         limit = containersMax
@@ -23,18 +23,18 @@ package struct Nesting {
     /// The depth of an element of an array or a map.
     var insideContainer: Nesting {
         var inside = insideWrapper
-        inside.containers += 1
+        inside.containerCount += 1
         return inside
     }
 
     /// The depth of a value in a single-value container.
     var insideWrapper: Nesting {
         var inside = self
-        inside.levels += 1
+        inside.levelCount += 1
         return inside
     }
 
-    var isAtLimit: Bool { containers >= limit || levels >= Self.levelsPerContainer * limit }
+    var isAtLimit: Bool { containerCount >= limit || levelCount >= Self.levelsPerContainer * limit }
 
     /// Throws if the depth limit has been reached. Call this before encoding a value that may contain other values.
     func check() throws {

@@ -2,7 +2,7 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension NearStore {
-    private static let sweepPerLock = 256
+    private static let sweptEntriesPerLock = 256
 
     /// Examines the next `entriesMax` entries, and drops those that are invalid or past their deadline. Returns how many it dropped.
     ///
@@ -17,7 +17,7 @@ extension NearStore {
             let index = sweepShard.load(ordering: .relaxed)
             let shard = shard(at: index & (shardCount - 1))
             var unlinked = NearRetired()
-            let sliceBudget = min(budget, Self.sweepPerLock)
+            let sliceBudget = min(budget, Self.sweptEntriesPerLock)
             var sliceLeft = sliceBudget
 
             shard.lock.lock()

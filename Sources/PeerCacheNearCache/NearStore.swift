@@ -24,7 +24,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     static let cachesMax = 4096
     private static let shardsMax = 256
     /// A lookup that writers interrupt this many times takes the shard's lock.
-    private static let lockFreeAttempts = 3
+    private static let lockFreeAttemptsMax = 3
     /// Shifting a hash by this much leaves the top 12 bits, which select one of the ``watermarkCount`` ranges.
     private static let watermarkShift: UInt64 = 52
 
@@ -55,7 +55,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// The epochs of all slots and caches. Incrementing an epoch invalidates all entries of that slot or cache. An entry stores its slot's
     /// epoch plus its cache's epoch, and is a miss if that sum has changed. The sum repeats after 65,536 increments, but a sweep removes
     /// the stale entry before it could become valid again.
-    private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
+    private let slotEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
     /// The unlinked entries that a reader may still see, each with the ``NearReaders`` epoch in which it was unlinked.
@@ -84,9 +84,9 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         for index in 0..<Self.cachesMax {
             (clearWatermarks + index).initialize(to: Atomic(.zero))
         }
-        epochs = .allocate(capacity: Slot.count)
+        slotEpochs = .allocate(capacity: Slot.count)
         for index in 0..<Slot.count {
-            (epochs + index).initialize(to: Atomic(0))
+            (slotEpochs + index).initialize(to: Atomic(0))
         }
         cacheEpochs = .allocate(capacity: Self.cachesMax)
         for index in 0..<Self.cachesMax {
@@ -108,7 +108,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         }
         base.deallocate()
         clearWatermarks.deallocate()
-        epochs.deallocate()
+        slotEpochs.deallocate()
         cacheEpochs.deallocate()
         readers.destroy()
     }
@@ -135,7 +135,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
             return enterWithLock(hash: hash, cache: cache, key: key)
         }
         let shard = shard(of: hash)
-        for _ in 0..<Self.lockFreeAttempts {
+        for _ in 0..<Self.lockFreeAttemptsMax {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
             case .found(let match):
                 let isValid = match.clock > clearWatermark(cache) && UInt64(match.lifetime.epoch) == epoch(of: hash, in: cache)
@@ -242,7 +242,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Returns the sum of a key's slot epoch and cache epoch. A cache index of ``cachesMax`` or more has no epoch and stores no entries.
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
         let cacheEpoch = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
-        let slotEpoch = epochs[Slot(hash: hash).index].load(ordering: .relaxed)
+        let slotEpoch = slotEpochs[Slot(hash: hash).index].load(ordering: .relaxed)
         return UInt64(slotEpoch &+ cacheEpoch)
     }
 
@@ -250,7 +250,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// The entries keep their memory until they are swept or evicted.
     package func markPossiblyStale(_ slots: some Sequence<Slot>) {
         for slot in slots {
-            epochs[slot.index].wrappingAdd(1, ordering: .releasing)
+            slotEpochs[slot.index].wrappingAdd(1, ordering: .releasing)
         }
     }
 

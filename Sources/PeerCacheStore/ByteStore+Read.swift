@@ -48,7 +48,7 @@ extension ByteStore {
                     guard valueBytes <= destination.count else {
                         return .tooSmall(read.info)
                     }
-                    let valueStart = start + ChunkLayout.header + key.count
+                    let valueStart = start + ChunkLayout.headerBytes + key.count
                     destination.baseAddress?.copyMemory(from: valueStart, byteCount: valueBytes)
                     return .hit(read.info)
                 }
@@ -155,7 +155,7 @@ extension ByteStore {
                 case .needsLock:
                     return visitWithLock(id, key, now: now, upTo: limit, withTags: withTags, body)
                 case .hit:
-                    let valueStart = start + ChunkLayout.header + key.count
+                    let valueStart = start + ChunkLayout.headerBytes + key.count
                     let value = UnsafeRawBufferPointer(start: valueStart, count: Int(read.valueBytes))
                     body(read.info, value.bytes)
                     return true

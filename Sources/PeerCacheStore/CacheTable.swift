@@ -6,11 +6,11 @@ internal import Synchronization
 struct CacheTable: ~Copyable {
     static let cachesMax = 4096
     static let nameBytesMax = 128
-    private static let perPage = 16
-    private static let pageCount = cachesMax / perPage
+    private static let cachesPerPage = 16
+    private static let pageCount = cachesMax / cachesPerPage
     private static let pageAlignment = 64
-    private static let statesBytes = perPage * MemoryLayout<CacheState>.stride
-    private static let countsBytes = perPage * MemoryLayout<CacheCounts>.stride
+    private static let statesBytes = cachesPerPage * MemoryLayout<CacheState>.stride
+    private static let countsBytes = cachesPerPage * MemoryLayout<CacheCounts>.stride
     static let directoryCharge = MallocSize.charge(pageCount * MemoryLayout<Page>.stride)
 
     private typealias Page = Atomic<UnsafeMutableRawPointer?>
@@ -48,12 +48,12 @@ struct CacheTable: ~Copyable {
 
     private func makePage() -> UnsafeMutableRawPointer {
         let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: Self.pageAlignment)
-        let states = page.bindMemory(to: CacheState.self, capacity: Self.perPage)
-        let counts = (page + Self.statesBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.perPage)
-        for position in 0..<Self.perPage {
+        let states = page.bindMemory(to: CacheState.self, capacity: Self.cachesPerPage)
+        let counts = (page + Self.statesBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.cachesPerPage)
+        for position in 0..<Self.cachesPerPage {
             (states + position).initialize(to: CacheState())
         }
-        for position in 0..<shards * Self.perPage {
+        for position in 0..<shards * Self.cachesPerPage {
             (counts + position).initialize(to: CacheCounts())
         }
         return page
@@ -68,20 +68,20 @@ struct CacheTable: ~Copyable {
 
     private func page(_ cache: UInt16) -> UnsafeMutableRawPointer? {
         guard Int(cache) < Self.cachesMax else { return nil }
-        return pages[Int(cache) / Self.perPage].load(ordering: .acquiring)
+        return pages[Int(cache) / Self.cachesPerPage].load(ordering: .acquiring)
     }
 
     /// Returns a cache's state, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
     func state(_ cache: UInt16) -> UnsafeMutablePointer<CacheState>? {
         guard let page = page(cache) else { return nil }
         let states = page.assumingMemoryBound(to: CacheState.self)
-        return states + Int(cache) % Self.perPage
+        return states + Int(cache) % Self.cachesPerPage
     }
 
     func counts(_ cache: UInt16, shard: Int) -> UnsafeMutablePointer<CacheCounts>? {
         guard let page = page(cache) else { return nil }
         let counts = (page + Self.statesBytes).assumingMemoryBound(to: CacheCounts.self)
-        return counts + (shard &* Self.perPage &+ Int(cache) % Self.perPage)
+        return counts + (shard &* Self.cachesPerPage &+ Int(cache) % Self.cachesPerPage)
     }
 
     /// Returns a cache's quota in bytes, or `nil` if it has none.
@@ -130,13 +130,13 @@ struct CacheTable: ~Copyable {
             }
             let number = registry.names.count
             guard number < Self.cachesMax else { return .full }
-            let needsPage = number % Self.perPage == 0
+            let needsPage = number % Self.cachesPerPage == 0
             let bytes = Self.nameCharge(name) + (needsPage ? pageCharge : 0)
             guard budget.reserve(bytes) else {
                 return .needs(bytes: bytes)
             }
             if needsPage {
-                pages[number / Self.perPage].store(makePage(), ordering: .releasing)
+                pages[number / Self.cachesPerPage].store(makePage(), ordering: .releasing)
             }
             registry.names.append(name)
             registry.watermarkOrigins.append(0)
@@ -150,7 +150,7 @@ struct CacheTable: ~Copyable {
     /// The bytes charged for the pages and names. Computing this takes O(caches).
     var charge: Int {
         self.registry.withLock { registry in
-            let pages = (registry.names.count + Self.perPage - 1) / Self.perPage
+            let pages = (registry.names.count + Self.cachesPerPage - 1) / Self.cachesPerPage
             let namesCharge = registry.names.reduce(0) { $0 + Self.nameCharge($1) }
             return pages * pageCharge + namesCharge
         }

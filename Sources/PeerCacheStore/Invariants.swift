@@ -138,7 +138,7 @@ extension Shard {
         recount.items[Int(SizeClass.entry)] += 1
         recount.items[Int(layout.firstClass)] += 1
         if layout.isChain {
-            recount.items[Int(SizeClass.chunk(SizeClass.chunkMax))] += layout.pieces - 1
+            recount.items[Int(SizeClass.chunk(SizeClass.chunkMax))] += layout.pieceCount - 1
             recount.items[Int(layout.lastClass)] += 1
         }
         if layout.isChain != state.isChain {
@@ -216,12 +216,12 @@ extension Slab {
                     if record.previous != back || Int(record.sizeClass) != number || record.isClosed {
                         return "page \(page) is in the wrong list"
                     }
-                    if (record.used == state.perPage) != isFull || record.used == 0 {
+                    if (record.used == state.itemsPerPage) != isFull || record.used == 0 {
                         return "page \(page) has \(record.used) items"
                     }
                     pages += 1
                     used += Int(record.used)
-                    free += Int(state.perPage) - Int(record.used)
+                    free += Int(state.itemsPerPage) - Int(record.used)
                     back = page
                     page = record.next
                 }

@@ -5,8 +5,8 @@ struct PendingWrite: Sendable {
     /// The first chunk, which is the only one unless the value is long.
     var chunk: UInt32 = 0
     /// The head of the chain of further pieces, which are allocated from last to first.
-    var pieces: UInt32 = 0
+    var firstPiece: UInt32 = 0
     var pieceCount = 0
 
-    var isEmpty: Bool { entry == 0 && chunk == 0 && pieces == 0 }
+    var isEmpty: Bool { entry == 0 && chunk == 0 && firstPiece == 0 }
 }

@@ -12,11 +12,11 @@ package struct SlotSet: Hashable, Sendable {
     private static let slotsPerWord = 64
     private static let bytesPerWord = 8
     /// All empty sets share this array until they are changed.
-    private static let none = [UInt64](repeating: 0, count: Slot.count / slotsPerWord)
+    private static let emptyWords = [UInt64](repeating: 0, count: Slot.count / slotsPerWord)
 
     /// Creates an empty set without allocating.
     package init() {
-        words = Self.none
+        words = Self.emptyWords
     }
 
     /// Decodes a set. An empty buffer is the empty set. Returns `nil` for any other length than ``byteCount``.

@@ -82,7 +82,7 @@ struct EvictionOrder: ~Copyable {
         if isNewEra {
             eraStartTimes[Int(clock.era)] = now
             if kind == .lru, !isExactLRU {
-                hitFilter.set(clock.era)
+                hitFilter.setFirstHit(inEra: clock.era)
             }
         }
         sets[position(handle, entries)].inserted(handle, explicit: explicit, era: clock.era, entries)

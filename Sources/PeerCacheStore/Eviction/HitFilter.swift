@@ -9,7 +9,7 @@ struct HitFilter: @unchecked Sendable {  // This is only an address, and the mem
     private static let unsaturated: UInt32 = 257
 
     /// Asks readers to report only an entry's first hit in this era of the ``EraClock``.
-    func set(_ era: UInt8) {
+    func setFirstHit(inEra era: UInt8) {
         word.pointee.store(UInt32(era), ordering: .relaxed)
     }
 

@@ -22,7 +22,7 @@ struct RemovalCauseTable: ~Copyable {
     /// Holds the records while `table` has no lines, because the shard has stored nothing yet or memory was refused.
     private let reserveLine: UnsafeMutableRawPointer
     /// The peak entry count since ``resetSizeEstimate()``. The table is sized for the peak, so that it stays large after a mass removal.
-    private var entriesMax = 0
+    private var peakEntryCount = 0
 
     var bytes: Int { table.bytes }
     var pieces: Int { table.wholePieces }
@@ -87,20 +87,20 @@ struct RemovalCauseTable: ~Copyable {
     // MARK: Size
 
     mutating func reserveCapacity(entries: Int) {
-        if entries > entriesMax {
-            entriesMax = entries
+        if entries > peakEntryCount {
+            peakEntryCount = entries
         }
     }
 
     mutating func resetSizeEstimate() {
-        entriesMax = 0
+        peakEntryCount = 0
     }
 
     /// The target number of lines: one byte per entry, but at least 512 bytes. The number is rounded down here, because `LineTable` rounds
     /// it up. `LineTable` rounds counts of up to 256 lines to a multiple of 8, and adds up to 64 lines to larger counts.
     private var lines: Int {
-        guard entriesMax != 0 else { return 0 }
-        let lines = entriesMax / LineTable.lineBytes
+        guard peakEntryCount != 0 else { return 0 }
+        let lines = peakEntryCount / LineTable.lineBytes
         if lines <= LineTable.pieceLines {
             let steps = max(1, lines / LineTable.stepLines)
             return steps * LineTable.stepLines

@@ -19,10 +19,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     private let chains: UnsafeMutablePointer<UInt16>
     private let chainMask: Int
     private let countMax: Int
-    /// Positions `1...used` of `keys` have been allocated at least once.
-    private var used = 0
+    /// Positions `1...highWaterMark` of `keys` have been allocated at least once.
+    private var highWaterMark = 0
     /// The first position in the list of free keys, or 0 if the list is empty.
-    private var free = 0
+    private var firstFree = 0
     private var count = 0
     var capacities: ModelCapacities
     private(set) var estimate = MissRatioEstimate()
@@ -59,7 +59,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         chains.deallocate()
     }
 
-    var isFull: Bool { free == 0 && used == countMax }
+    var isFull: Bool { firstFree == 0 && highWaterMark == countMax }
     /// Whether less than an eighth of the sample's capacity is used.
     var isSparse: Bool { 8 * count < countMax }
 
@@ -138,8 +138,8 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     /// Drops the keys that are no longer sampled after the threshold has been lowered.
     mutating func retain(below samplingThreshold: UInt32) {
-        guard used > 0 else { return }
-        for handle in 1...UInt32(used) {
+        guard highWaterMark > 0 else { return }
+        for handle in 1...UInt32(highWaterMark) {
             if keys[Int(handle)].hash >= samplingThreshold, isInAnyModel(handle) {
                 drop(handle)
             }
@@ -186,13 +186,13 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     private mutating func addSample(_ hash: UInt32) -> UInt32? {
         let position: Int
-        if free != 0 {
-            position = free
-            free = Int(keys[free].next)
+        if firstFree != 0 {
+            position = firstFree
+            firstFree = Int(keys[firstFree].next)
         } else {
-            guard used < countMax else { return nil }
-            used += 1
-            position = used
+            guard highWaterMark < countMax else { return nil }
+            highWaterMark += 1
+            position = highWaterMark
         }
         count += 1
         let chain = Int(hash) & chainMask
@@ -215,8 +215,8 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
             }
             keys[other].next = next
         }
-        keys[position].next = UInt16(free)
-        free = position
+        keys[position].next = UInt16(firstFree)
+        firstFree = position
         count -= 1
     }
 }

@@ -53,24 +53,24 @@ struct ShardAges: ~Copyable {
     private static let marginTicks: Int32 = 64
     /// The age of a donor's oldest value must also exceed `ageFactor` times the age of the oldest value in the writer's own shard.
     private static let ageFactor: Int32 = 2
-    private static let scanMax = 8
+    private static let candidatesMax = 8
 
-    private let count: Int
+    private let shardCount: Int
     /// The encoded ``Victim`` of each shard, or 0 if the shard is empty.
-    private let oldest: UnsafeMutablePointer<Atomic<UInt64>>
+    private let victims: UnsafeMutablePointer<Atomic<UInt64>>
     private let hand = Atomic<Int>(0)
 
     init(shards: Int) {
-        count = shards
-        oldest = .allocate(capacity: shards)
+        shardCount = shards
+        victims = .allocate(capacity: shards)
         for number in 0..<shards {
-            (oldest + number).initialize(to: Atomic(0))
+            (victims + number).initialize(to: Atomic(0))
         }
     }
 
     deinit {
-        oldest.deinitialize(count: count)
-        oldest.deallocate()
+        victims.deinitialize(count: shardCount)
+        victims.deallocate()
     }
 
     static func charge(shards: Int) -> Int {
@@ -80,33 +80,33 @@ struct ShardAges: ~Copyable {
     /// - Parameter victim: `nil` if the shard has no value.
     func publish(_ shard: Int, _ victim: Victim?) {
         let word = victim?.word ?? 0
-        if oldest[shard].load(ordering: .relaxed) != word {
-            oldest[shard].store(word, ordering: .relaxed)
+        if victims[shard].load(ordering: .relaxed) != word {
+            victims[shard].store(word, ordering: .relaxed)
         }
     }
 
     /// Returns the next shard in round-robin order.
     func next() -> Int {
         let sequence = hand.wrappingAdd(1, ordering: .relaxed).newValue
-        return Int(UInt(bitPattern: sequence) % UInt(count))
+        return Int(UInt(bitPattern: sequence) % UInt(shardCount))
     }
 
     /// Chooses a donor among the next eight shards. `own` is the calling shard's oldest value, and a donor's oldest value must normally be
     /// much older. However, reloadable values are always chosen before non-reloadable ones, regardless of age.
     /// - Parameter hand: The last shard that was checked. Each shard keeps its own `hand`, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
-        guard count > 1 else { return nil }
+        guard shardCount > 1 else { return nil }
         let ownAge = max(0, own?.age(at: now) ?? 0)
         guard ownAge <= Int32.max / Self.ageFactor else { return nil }
 
         var best: Int? = nil
         var bestRank = Rank(isReloadable: own?.isReloadable ?? false, age: max(Self.marginTicks, ownAge * Self.ageFactor))
-        for _ in 0..<min(count, Self.scanMax) {
+        for _ in 0..<min(shardCount, Self.candidatesMax) {
             hand &+= 1
-            if hand >= count {
+            if hand >= shardCount {
                 hand = 0
             }
-            let word = oldest[hand].load(ordering: .relaxed)
+            let word = victims[hand].load(ordering: .relaxed)
             guard hand != shard, let victim = Victim(word: word) else { continue }
             let rank = Rank(isReloadable: victim.isReloadable, age: victim.age(at: now))
             if rank.isAbove(bestRank) {

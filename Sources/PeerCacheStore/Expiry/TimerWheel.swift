@@ -17,14 +17,14 @@ package struct TimerWheel {
         case paused
     }
 
-    private static let levels = 6
+    private static let levelCount = 6
     private static let topLevel = 5
     /// Each level uses six bits of a tick to select one of its lists. The top level uses only one bit.
     private static let bitsPerLevel = 6
     private static let listsPerLevel = 64
     private static let listsInTopLevel = 2
     /// The number of the list that the current pass is draining. It follows the 5 × 64 + 2 lists of the levels.
-    private static let draining = 322
+    private static let drainingList = 322
     private static let listCount = 323
     /// Marks a `timerPrevious` that holds the number of a list instead of a handle.
     private static let headFlag: UInt32 = 1 << 31
@@ -105,7 +105,7 @@ package struct TimerWheel {
             entries[head].timerPrevious = handle
         }
         heads[list] = handle
-        if list < Self.draining {
+        if list < Self.drainingList {
             occupied[Self.level(of: list)] |= Self.bit(of: list)
         }
     }
@@ -119,7 +119,7 @@ package struct TimerWheel {
         }
         if let list = Self.list(ofLink: previous) {
             heads[list] = next
-            if next == 0, list < Self.draining {
+            if next == 0, list < Self.drainingList {
                 occupied[Self.level(of: list)] &= ~Self.bit(of: list)
             }
         } else {
@@ -163,10 +163,10 @@ package struct TimerWheel {
             return .nothing
         }
         while true {
-            while heads[Self.draining] != 0 {
+            while heads[Self.drainingList] != 0 {
                 guard scansLeft > 0 else { return .paused }
                 scansLeft -= 1
-                let handle = heads[Self.draining]
+                let handle = heads[Self.drainingList]
                 remove(handle, entries)
                 let expiry = entries[handle].expiry
                 if expiry.distance(to: target) >= 0 {
@@ -196,9 +196,9 @@ package struct TimerWheel {
             // Detach the list before draining it, so that an entry that is put back into the same list is not visited again.
             let head = heads[list]
             heads[list] = 0
-            heads[Self.draining] = head
-            entries[head].timerPrevious = Self.headLink(of: Self.draining)
-        } else if level + 1 < Self.levels, steps(level + 1) > 0 {
+            heads[Self.drainingList] = head
+            entries[head].timerPrevious = Self.headLink(of: Self.drainingList)
+        } else if level + 1 < Self.levelCount, steps(level + 1) > 0 {
             startLevel(level + 1)
         } else {
             current = target
@@ -237,7 +237,7 @@ package struct TimerWheel {
             var handle = heads[list]
             var previous = Self.headLink(of: list)
             let isMarkedOccupied = (occupied[Self.level(of: list)] & Self.bit(of: list)) != 0
-            if list < Self.draining, isMarkedOccupied != (handle != 0) {
+            if list < Self.drainingList, isMarkedOccupied != (handle != 0) {
                 return "timer list \(list) has the wrong occupancy bit"
             }
             while handle != 0, seen <= count {

@@ -89,7 +89,7 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
 
         // The length is not masked, so the flags of a tagged or absent value make that value look too long.
         let (length, expiry) = entry.loadLengthAndExpiry()
-        let chunkBytes = ChunkLayout.header &+ key.count &+ Int(length)
+        let chunkBytes = ChunkLayout.headerBytes &+ key.count &+ Int(length)
         guard chunkBytes <= ByteStore.optimisticReadBytesMax, !status.state.isChain else {
             return OptimisticRead(outcome: .needsLock)
         }
@@ -106,7 +106,7 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
         }
         RelaxedAtomics.store(buffer, firstWord)
         RelaxedAtomics.copy(to: buffer + wordBytes, from: chunk + wordBytes, bytes: chunkBytes &- wordBytes)
-        if let start = key.baseAddress, !KeyBytes.areEqual(buffer + ChunkLayout.header, start, count: key.count) {
+        if let start = key.baseAddress, !KeyBytes.areEqual(buffer + ChunkLayout.headerBytes, start, count: key.count) {
             return OptimisticRead(outcome: .miss)
         }
 

@@ -24,33 +24,33 @@ struct Arena: ~Copyable {
         /// The list of decommitted units, each represented by its first page.
         var decommitted: UInt32 = 0
         var decommittedCount = 0
-        /// Pages `1...committed` have been committed at least once.
-        var committed = 0
+        /// Pages `1...committedCount` have been committed at least once.
+        var committedCount = 0
     }
 
     let base: UnsafeMutableRawPointer
     let records: UnsafeMutablePointer<PageRecord>
     /// The number of free pages in each unit. It is only used if a unit has several pages.
     private let freeInUnit: UnsafeMutablePointer<UInt8>
-    private let unitPages: Int
-    private let readable = Atomic<Int>(0)
+    private let pagesPerUnit: Int
+    private let readableOffset = Atomic<Int>(0)
     /// Whether the pool has a free page. It can be read without the pool's lock.
     private let hasFreePage = Atomic(false)
     private let pool = Lock(Pool())
     private let pagesMax: Int
-    private let extentPages: Int
+    private let pagesPerExtent: Int
     private let memory: PageSource.Reservation
     private let recordMemory: PageSource.Reservation
     private let source: PageSource
 
     /// Returns `nil` if the system refuses to provide the memory.
     init?(bytes: Int, extentBytes: Int, source: PageSource) {
-        let unitPages = max(1, source.pageBytes / Self.pageBytes)
-        let pages = max(1, bytes / Self.pageBytes / unitPages) * unitPages
+        let pagesPerUnit = max(1, source.pageBytes / Self.pageBytes)
+        let pages = max(1, bytes / Self.pageBytes / pagesPerUnit) * pagesPerUnit
         guard let memory = source.reserve(pages * Self.pageBytes) else { return nil }
         let recordBytes = (pages + 1) * MemoryLayout<PageRecord>.stride
-        let unitBytes = unitPages > 1 ? pages / unitPages : 0
-        let tableBytes = (recordBytes + unitBytes).aligned(to: PageSource.pageBytesMin)
+        let freeInUnitBytes = pagesPerUnit > 1 ? pages / pagesPerUnit : 0
+        let tableBytes = (recordBytes + freeInUnitBytes).aligned(to: PageSource.pageBytesMin)
         guard let recordMemory = source.reserve(tableBytes) else {
             source.release(memory)
             return nil
@@ -63,12 +63,12 @@ struct Arena: ~Copyable {
         self.memory = memory
         self.recordMemory = recordMemory
         self.source = source
-        self.unitPages = unitPages
+        self.pagesPerUnit = pagesPerUnit
         pagesMax = pages
-        extentPages = max(unitPages, extentBytes / Self.pageBytes)
+        pagesPerExtent = max(pagesPerUnit, extentBytes / Self.pageBytes)
         base = memory.base - Self.pageBytes
         records = recordMemory.base.bindMemory(to: PageRecord.self, capacity: pages + 1)
-        freeInUnit = (recordMemory.base + recordBytes).bindMemory(to: UInt8.self, capacity: unitBytes)
+        freeInUnit = (recordMemory.base + recordBytes).bindMemory(to: UInt8.self, capacity: freeInUnitBytes)
     }
 
     deinit {
@@ -78,7 +78,7 @@ struct Arena: ~Copyable {
 
     /// Any thread can read the arena up to this offset without crashing. The value never decreases.
     var readableEnd: Int {
-        get { readable.load(ordering: .acquiring) }
+        get { readableOffset.load(ordering: .acquiring) }
     }
 
     /// Returns whether it is safe to read `bytes` bytes at an offset that may be stale.
@@ -89,20 +89,20 @@ struct Arena: ~Copyable {
     /// The number of free pages in the pool, and the total number of pages charged to the budget.
     var pageCounts: (free: Int, counted: Int) {
         pool.withLock { pool in
-            (free: pool.freeCount, counted: pool.committed - pool.decommittedCount)
+            (free: pool.freeCount, counted: pool.committedCount - pool.decommittedCount)
         }
     }
 
     /// Whether an extent is large enough for huge pages. Smaller extents never use them.
-    private var usesHugePages: Bool { extentPages * Self.pageBytes >= PageSource.alignment }
-    private var unitCharge: Int { unitPages * Self.pageCharge }
+    private var usesHugePages: Bool { pagesPerExtent * Self.pageBytes >= PageSource.alignment }
+    private var unitCharge: Int { pagesPerUnit * Self.pageCharge }
 
     func address(ofPage page: Int) -> UnsafeMutableRawPointer {
         base + page * Self.pageBytes
     }
 
     private func unit(of page: UInt32) -> Int {
-        (Int(page) - 1) / unitPages
+        (Int(page) - 1) / pagesPerUnit
     }
 
     // MARK: Allocating and freeing pages
@@ -131,20 +131,20 @@ struct Arena: ~Copyable {
     func free(_ page: UInt32) {
         withPool { pool in
             pool.freeCount += 1
-            guard unitPages > 1 else {
+            guard pagesPerUnit > 1 else {
                 records.link(page, to: &pool.freeUnits)
                 return
             }
             let unit = unit(of: page)
             freeInUnit[unit] += 1
-            guard freeInUnit[unit] == unitPages else {
+            guard freeInUnit[unit] == pagesPerUnit else {
                 records.link(page, to: &pool.freePages)
                 return
             }
 
             // The whole unit is free now, so list it as a unit instead of as single pages.
-            let first = UInt32(unit * unitPages + 1)
-            for other in first..<first + UInt32(unitPages) where other != page {
+            let first = UInt32(unit * pagesPerUnit + 1)
+            for other in first..<first + UInt32(pagesPerUnit) where other != page {
                 records.unlink(other, from: &pool.freePages)
             }
             records.link(first, to: &pool.freeUnits)
@@ -171,9 +171,9 @@ struct Arena: ~Copyable {
         }
         let first = pool.freeUnits
         records.unlink(first, from: &pool.freeUnits)
-        if unitPages > 1 {
-            freeInUnit[unit(of: first)] = UInt8(unitPages - 1)
-            for other in first + 1..<first + UInt32(unitPages) {
+        if pagesPerUnit > 1 {
+            freeInUnit[unit(of: first)] = UInt8(pagesPerUnit - 1)
+            for other in first + 1..<first + UInt32(pagesPerUnit) {
                 records.link(other, to: &pool.freePages)
             }
         }
@@ -190,29 +190,29 @@ struct Arena: ~Copyable {
         let unit = pool.decommitted
         records.unlink(unit, from: &pool.decommitted)
         records.link(unit, to: &pool.freeUnits)
-        pool.decommittedCount -= unitPages
-        pool.freeCount += unitPages
+        pool.decommittedCount -= pagesPerUnit
+        pool.freeCount += pagesPerUnit
         return true
     }
 
     /// Commits more pages. The arena grows in steps called *extents*. This commits as much of the current extent as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
-        var pages = min(extentPages - pool.committed % extentPages, pagesMax - pool.committed)
+        var pages = min(pagesPerExtent - pool.committedCount % pagesPerExtent, pagesMax - pool.committedCount)
         while pages > 0, !budget.reserve(pages * Self.pageCharge) {
             let affordablePages = (budget.limit - budget.usedBytes) / Self.pageCharge
-            let units = min(pages - 1, affordablePages) / unitPages
-            pages = units * unitPages
+            let units = min(pages - 1, affordablePages) / pagesPerUnit
+            pages = units * pagesPerUnit
         }
         guard pages > 0 else { return false }
 
-        let first = pool.committed + 1
+        let first = pool.committedCount + 1
         guard source.commit(address(ofPage: first), pages * Self.pageBytes, huge: usesHugePages) else {
             budget.release(pages * Self.pageCharge)
             return false
         }
-        pool.committed += pages
-        readable.store((pool.committed + 1) * Self.pageBytes, ordering: .releasing)
-        for page in stride(from: first, to: first + pages, by: unitPages).reversed() {
+        pool.committedCount += pages
+        readableOffset.store((pool.committedCount + 1) * Self.pageBytes, ordering: .releasing)
+        for page in stride(from: first, to: first + pages, by: pagesPerUnit).reversed() {
             records.link(UInt32(page), to: &pool.freeUnits)
         }
         pool.freeCount += pages
@@ -229,16 +229,16 @@ struct Arena: ~Copyable {
                 let page = pool.freeUnits
                 records.unlink(page, from: &pool.freeUnits)
                 if usesHugePages {
-                    let pagesBeforeExtent = (Int(page) - 1) / extentPages * extentPages
-                    let pagesInExtent = min(extentPages, pool.committed - pagesBeforeExtent)
+                    let pagesBeforeExtent = (Int(page) - 1) / pagesPerExtent * pagesPerExtent
+                    let pagesInExtent = min(pagesPerExtent, pool.committedCount - pagesBeforeExtent)
                     source.forbidHugePages(address(ofPage: pagesBeforeExtent + 1), pagesInExtent * Self.pageBytes)
                 }
-                source.decommit(address(ofPage: Int(page)), unitPages * Self.pageBytes)
+                source.decommit(address(ofPage: Int(page)), pagesPerUnit * Self.pageBytes)
                 records.link(page, to: &pool.decommitted)
-                pool.freeCount -= unitPages
-                pool.decommittedCount += unitPages
+                pool.freeCount -= pagesPerUnit
+                pool.decommittedCount += pagesPerUnit
                 budget.release(unitCharge)
-                trimmed += unitPages
+                trimmed += pagesPerUnit
             }
             return trimmed
         }

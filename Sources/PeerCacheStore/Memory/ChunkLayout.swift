@@ -3,13 +3,13 @@
 /// A single chunk is `keyLength UInt16 | key | content`. A chain starts with `keyLength UInt16 | 0 UInt16 | next UInt32 | key | part`, and
 /// continues with pieces of `next UInt32 | part`. All pieces but the last are full.
 struct ChunkLayout {
-    static let header = 2
-    static let chainHeader = 8
+    static let headerBytes = 2
+    static let chainHeaderBytes = 8
     /// The position of `next` in a chain's first chunk.
     static let firstLinkOffset = 4
-    static let pieceHeader = 4
+    static let pieceHeaderBytes = 4
     /// The number of content bytes in a full piece.
-    static let piecePart = SizeClass.chunkMax - pieceHeader
+    static let contentBytesPerPiece = SizeClass.chunkMax - pieceHeaderBytes
 
     var keyBytes: Int
     var contentBytes: Int
@@ -25,27 +25,27 @@ struct ChunkLayout {
     }
 
     /// The size that a single chunk would need.
-    private var singleChunkBytes: Int { Self.header + keyBytes + contentBytes }
+    private var singleChunkBytes: Int { Self.headerBytes + keyBytes + contentBytes }
 
     var isChain: Bool { singleChunkBytes > SizeClass.chunkMax }
 
     var firstClass: UInt8 { SizeClass.chunk(min(singleChunkBytes, SizeClass.chunkMax)) }
 
     /// The number of content bytes in the first chunk.
-    var firstPart: Int { isChain ? SizeClass.chunkMax - Self.chainHeader - keyBytes : contentBytes }
+    var firstContentBytes: Int { isChain ? SizeClass.chunkMax - Self.chainHeaderBytes - keyBytes : contentBytes }
     /// The number of pieces after the first chunk.
-    var pieces: Int { (contentBytes - firstPart + Self.piecePart - 1) / Self.piecePart }
+    var pieceCount: Int { (contentBytes - firstContentBytes + Self.contentBytesPerPiece - 1) / Self.contentBytesPerPiece }
     /// The size class of a chain's last piece.
     var lastClass: UInt8 {
-        let fullPieces = pieces - 1
-        let lastPart = contentBytes - firstPart - fullPieces * Self.piecePart
-        return SizeClass.chunk(Self.pieceHeader + lastPart)
+        let fullPieceCount = pieceCount - 1
+        let lastContentBytes = contentBytes - firstContentBytes - fullPieceCount * Self.contentBytesPerPiece
+        return SizeClass.chunk(Self.pieceHeaderBytes + lastContentBytes)
     }
 
     var charge: Int {
         guard isChain else {
             return SizeClass.bytes(firstClass)
         }
-        return pieces * SizeClass.chunkMax + SizeClass.bytes(lastClass)
+        return pieceCount * SizeClass.chunkMax + SizeClass.bytes(lastClass)
     }
 }

@@ -6,8 +6,8 @@ extension Shard {
 
     func key(_ entry: EntryRef) -> UnsafeRawBufferPointer {
         let chunk = slab.address(entry.chunk)
-        let header = entry.state.isChain ? ChunkLayout.chainHeader : ChunkLayout.header
-        return UnsafeRawBufferPointer(start: chunk + header, count: ChunkLayout.keyBytes(inChunkAt: chunk))
+        let headerBytes = entry.state.isChain ? ChunkLayout.chainHeaderBytes : ChunkLayout.headerBytes
+        return UnsafeRawBufferPointer(start: chunk + headerBytes, count: ChunkLayout.keyBytes(inChunkAt: chunk))
     }
 
     func layout(_ entry: EntryRef) -> ChunkLayout {
@@ -21,7 +21,7 @@ extension Shard {
             return nil
         }
         let chunk = slab.address(entry.chunk)
-        let start = chunk + ChunkLayout.header + ChunkLayout.keyBytes(inChunkAt: chunk)
+        let start = chunk + ChunkLayout.headerBytes + ChunkLayout.keyBytes(inChunkAt: chunk)
         return UnsafeRawBufferPointer(start: start, count: Int(entry.contentBytes))
     }
 
@@ -50,7 +50,7 @@ extension Shard {
         let key = key(entry)
         var part = UnsafeRawPointer(key.baseAddress.unsafelyUnwrapped + key.count)
         var position = 0
-        var length = layout(entry).firstPart
+        var length = layout(entry).firstContentBytes
         var next = RelaxedAtomics.load32(slab.address(entry.chunk) + ChunkLayout.firstLinkOffset)
         while position < range.upperBound {
             let end = min(position + length, Int(entry.contentBytes))
@@ -62,8 +62,8 @@ extension Shard {
             }
             position += length
             guard next != 0 else { break }
-            part = UnsafeRawPointer(slab.address(next) + ChunkLayout.pieceHeader)
-            length = ChunkLayout.piecePart
+            part = UnsafeRawPointer(slab.address(next) + ChunkLayout.pieceHeaderBytes)
+            length = ChunkLayout.contentBytesPerPiece
             next = RelaxedAtomics.load32(slab.address(next))
         }
     }
@@ -73,13 +73,13 @@ extension Shard {
     /// Allocates the chunks that a pending write still needs. Returns `false` if no page is available for the next one.
     mutating func allocate(_ pending: inout PendingWrite, _ layout: ChunkLayout) -> Bool {
         if layout.isChain {
-            while pending.pieceCount < layout.pieces {
+            while pending.pieceCount < layout.pieceCount {
                 // Pieces are allocated from last to first, so that each can link to its successor.
                 let sizeClass = pending.pieceCount == 0 ? layout.lastClass : SizeClass.chunk(SizeClass.chunkMax)
                 let piece = slab.allocate(sizeClass)
                 guard piece != 0 else { return false }
-                RelaxedAtomics.store(slab.address(piece), UInt64(pending.pieces))
-                pending.pieces = piece
+                RelaxedAtomics.store(slab.address(piece), UInt64(pending.firstPiece))
+                pending.firstPiece = piece
                 pending.pieceCount += 1
             }
         }
@@ -105,7 +105,7 @@ extension Shard {
         if pending.chunk != 0 {
             slab.free(pending.chunk)
         }
-        freePieces(pending.pieces)
+        freePieces(pending.firstPiece)
         if pending.entry != 0 {
             freeEntry(pending.entry)
         }
@@ -118,7 +118,7 @@ extension Shard {
     func fill(_ pending: PendingWrite, _ request: WriteRequest) {
         let layout = request.layout
         guard layout.isChain else {
-            var writer = WordWriter(slab.address(pending.chunk), head: UInt64(request.key.count), headBytes: ChunkLayout.header)
+            var writer = WordWriter(slab.address(pending.chunk), head: UInt64(request.key.count), headBytes: ChunkLayout.headerBytes)
             writer.append(request.key)
             if !request.tags.isEmpty {
                 writer.append(request.tags)
@@ -132,21 +132,21 @@ extension Shard {
 
     private func fillChain(_ pending: PendingWrite, _ request: WriteRequest, _ layout: ChunkLayout) {
         let chunk = slab.address(pending.chunk)
-        let link = UInt64(pending.pieces) << (ChunkLayout.firstLinkOffset * UInt8.bitWidth)
+        let link = UInt64(pending.firstPiece) << (ChunkLayout.firstLinkOffset * UInt8.bitWidth)
         RelaxedAtomics.store(chunk, UInt64(request.key.count) | link)
-        var writer = WordWriter(chunk + ChunkLayout.chainHeader, head: 0, headBytes: 0)
+        var writer = WordWriter(chunk + ChunkLayout.chainHeaderBytes, head: 0, headBytes: 0)
         writer.append(request.key)
         writer.append(request.tags)
-        let firstPart = layout.firstPart - request.tags.count
-        writer.append(UnsafeRawBufferPointer(rebasing: request.value[..<firstPart]))
+        let firstValueBytes = layout.firstContentBytes - request.tags.count
+        writer.append(UnsafeRawBufferPointer(rebasing: request.value[..<firstValueBytes]))
         writer.finish()
 
-        var position = firstPart
-        var piece = pending.pieces
+        var position = firstValueBytes
+        var piece = pending.firstPiece
         while position < request.value.count, piece != 0 {
             let next = RelaxedAtomics.load32(slab.address(piece))
-            let end = min(position + ChunkLayout.piecePart, request.value.count)
-            var writer = WordWriter(slab.address(piece), head: UInt64(next), headBytes: ChunkLayout.pieceHeader)
+            let end = min(position + ChunkLayout.contentBytesPerPiece, request.value.count)
+            var writer = WordWriter(slab.address(piece), head: UInt64(next), headBytes: ChunkLayout.pieceHeaderBytes)
             writer.append(UnsafeRawBufferPointer(rebasing: request.value[position..<end]))
             writer.finish()
             position = end

@@ -11,7 +11,7 @@ struct Slab: ~Copyable {
         /// The number of free items. Items in pages that are closed for compaction do not count.
         var freeCount: UInt32 = 0
         var itemBytes: UInt16 = 0
-        var perPage: UInt16 = 0
+        var itemsPerPage: UInt16 = 0
     }
 
     /// The kinds of items in the pages that a compaction has closed.
@@ -39,7 +39,7 @@ struct Slab: ~Copyable {
     private static let unitInPageMask: UInt32 = 0x7FF
     static let tableBytes = SizeClass.count * MemoryLayout<Class>.stride
     /// The maximum number of pages that one compaction closes.
-    private static let closedMax = 32
+    private static let closedPagesMax = 32
 
     let arena: UnsafeMutablePointer<Arena>
     private let records: UnsafeMutablePointer<PageRecord>
@@ -58,7 +58,7 @@ struct Slab: ~Copyable {
         classes = table.bindMemory(to: Class.self, capacity: SizeClass.count)
         for number in 0..<SizeClass.count {
             let bytes = SizeClass.bytes(UInt8(number))
-            (classes + number).initialize(to: Class(itemBytes: UInt16(bytes), perPage: UInt16(Arena.pageBytes / bytes)))
+            (classes + number).initialize(to: Class(itemBytes: UInt16(bytes), itemsPerPage: UInt16(Arena.pageBytes / bytes)))
         }
     }
 
@@ -113,7 +113,7 @@ struct Slab: ~Copyable {
         record.pointee.used &+= 1
         state.pointee.freeCount &-= 1
         freeBytes &-= Int(state.pointee.itemBytes)
-        if record.pointee.used == state.pointee.perPage {
+        if record.pointee.used == state.pointee.itemsPerPage {
             records.unlink(page, from: &state.pointee.partial)
             records.link(page, to: &state.pointee.full)
         }
@@ -126,8 +126,8 @@ struct Slab: ~Copyable {
         let state = classes + Int(sizeClass)
         record(page).pointee = PageRecord(free: PageRecord.none, sizeClass: sizeClass)
         records.link(page, to: &state.pointee.partial)
-        state.pointee.freeCount &+= UInt32(state.pointee.perPage)
-        freeBytes += Int(state.pointee.perPage) * Int(state.pointee.itemBytes)
+        state.pointee.freeCount &+= UInt32(state.pointee.itemsPerPage)
+        freeBytes += Int(state.pointee.itemsPerPage) * Int(state.pointee.itemBytes)
         pageCount += 1
         return true
     }
@@ -139,7 +139,7 @@ struct Slab: ~Copyable {
         let state = classes + Int(record.pointee.sizeClass)
         RelaxedAtomics.store(address(item), UInt64(record.pointee.free))
         record.pointee.free = UInt16(truncatingIfNeeded: item & Self.unitInPageMask)
-        let wasFull = record.pointee.used == state.pointee.perPage
+        let wasFull = record.pointee.used == state.pointee.itemsPerPage
         record.pointee.used &-= 1
         if record.pointee.isClosed {
             return  // ``finishClosing()`` releases or reopens the page.
@@ -153,8 +153,8 @@ struct Slab: ~Copyable {
             } else {
                 records.unlink(page, from: &state.pointee.partial)
             }
-            state.pointee.freeCount &-= UInt32(state.pointee.perPage)
-            freeBytes &-= Int(state.pointee.perPage) &* Int(state.pointee.itemBytes)
+            state.pointee.freeCount &-= UInt32(state.pointee.itemsPerPage)
+            freeBytes &-= Int(state.pointee.itemsPerPage) &* Int(state.pointee.itemBytes)
             release(page)
         } else if wasFull {
             records.unlink(page, from: &state.pointee.full)
@@ -177,7 +177,7 @@ struct Slab: ~Copyable {
     private func reclaimablePages(_ range: Range<Int>) -> Int {
         var pages = 0
         for number in range {
-            pages += Int(classes[number].freeCount) / max(1, Int(classes[number].perPage))
+            pages += Int(classes[number].freeCount) / max(1, Int(classes[number].itemsPerPage))
         }
         return pages
     }
@@ -198,7 +198,7 @@ struct Slab: ~Copyable {
         var kinds = ClosedKinds()
         var closedCount = 0
         for number in first..<SizeClass.count {
-            while closedCount < Self.closedMax {
+            while closedCount < Self.closedPagesMax {
                 let didClose = closeEmptiestPage(of: classes + number)
                 guard didClose else { break }
                 closedCount += 1
@@ -219,10 +219,10 @@ struct Slab: ~Copyable {
 
     /// Closes the emptiest page of a class. Returns `false` if its items would not fit into the other pages.
     private mutating func closeEmptiestPage(of state: UnsafeMutablePointer<Class>) -> Bool {
-        let perPage = Int(state.pointee.perPage)
-        guard Int(state.pointee.freeCount) >= perPage, let page = emptiest(state.pointee.partial) else { return false }
+        let itemsPerPage = Int(state.pointee.itemsPerPage)
+        guard Int(state.pointee.freeCount) >= itemsPerPage, let page = emptiest(state.pointee.partial) else { return false }
         let used = Int(record(page).pointee.used)
-        let free = perPage - used
+        let free = itemsPerPage - used
 
         records.unlink(page, from: &state.pointee.partial)
         record(page).pointee.isClosed = true
@@ -259,7 +259,7 @@ struct Slab: ~Copyable {
             }
             let state = classes + Int(record.pointee.sizeClass)
             records.link(page, to: &state.pointee.partial)
-            let free = Int(state.pointee.perPage) - Int(record.pointee.used)
+            let free = Int(state.pointee.itemsPerPage) - Int(record.pointee.used)
             state.pointee.freeCount += UInt32(free)
             freeBytes += free * Int(state.pointee.itemBytes)
         }

@@ -3,14 +3,14 @@ struct WordWriter {
     private var target: UnsafeMutableRawPointer
     private var word: UInt64
     /// The number of bytes buffered in `word`, which is at most 7.
-    private var filled: Int
+    private var bufferedBytes: Int
 
     /// Starts writing at `target`, which must be aligned to 8 bytes. The lowest `headBytes` bytes of `head` are written first. `headBytes`
     /// must be at most 7, and the other bytes of `head` must be zero.
     init(_ target: UnsafeMutableRawPointer, head: UInt64, headBytes: Int) {
         self.target = target
         word = head
-        filled = headBytes
+        bufferedBytes = headBytes
     }
 
     mutating func append(_ bytes: UnsafeRawBufferPointer) {
@@ -18,7 +18,7 @@ struct WordWriter {
         let wordBytes = RelaxedAtomics.wordBytes
         var source = start
         var bytesLeft = bytes.count
-        let shift = UInt64(truncatingIfNeeded: filled &* UInt8.bitWidth)
+        let shift = UInt64(truncatingIfNeeded: bufferedBytes &* UInt8.bitWidth)
         while bytesLeft >= wordBytes {
             let next = UInt64(littleEndian: source.loadUnaligned(as: UInt64.self))
             RelaxedAtomics.store(target, (word | (next &<< shift)).littleEndian)
@@ -31,12 +31,12 @@ struct WordWriter {
 
         let rest = Self.loadPartialWord(source, count: bytesLeft)
         word |= rest &<< shift
-        filled &+= bytesLeft
-        if filled >= wordBytes {
+        bufferedBytes &+= bytesLeft
+        if bufferedBytes >= wordBytes {
             RelaxedAtomics.store(target, word.littleEndian)
             target += wordBytes
             word = Self.carry(of: rest, shift: shift)
-            filled &-= wordBytes
+            bufferedBytes &-= wordBytes
         }
     }
 
@@ -67,7 +67,7 @@ struct WordWriter {
     }
 
     mutating func finish() {
-        if filled > 0 {
+        if bufferedBytes > 0 {
             RelaxedAtomics.store(target, word.littleEndian)
         }
     }

@@ -18,7 +18,7 @@ struct LineTable: ~Copyable {
     var wholePieces: Int { lines / Self.pieceLines }
     /// Selects the hash bits that give a line's index. It is `2 * p - 1`, where `p` is `lines` rounded down to a power of two.
     private var mask: UInt32 = 0
-    private var pieces = 0
+    private var pieceCount = 0
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?
     private var directoryBytes = 0
 
@@ -46,7 +46,7 @@ struct LineTable: ~Copyable {
     func isResizeDue(to wanted: Int) -> Bool {
         let rounded = Self.rounded(wanted)
         // Shrink with hysteresis, so that an entry count that hovers around a boundary does not allocate and free repeatedly.
-        return rounded > lines || (pieces > 1 && rounded + Self.pieceLines < lines)
+        return rounded > lines || (pieceCount > 1 && rounded + Self.pieceLines < lines)
     }
 
     /// Takes one step towards `wanted` lines. Returns `false`, and changes nothing, if memory was refused.
@@ -58,18 +58,18 @@ struct LineTable: ~Copyable {
             }
             return true
         }
-        if pieces > 0, lines >= Self.pieceLines {
+        if pieceCount > 0, lines >= Self.pieceLines {
             return addPiece(lines: Self.pieceLines, memory)
         }
         let lines = min(rounded, Self.pieceLines)
-        if pieces == 0 {
+        if pieceCount == 0 {
             return addPiece(lines: lines, memory)
         }
         return enlargePiece(lines: lines, memory)
     }
 
     mutating func removeAll(_ memory: some PolicyMemory) {
-        while pieces > 0 {
+        while pieceCount > 0 {
             removePiece(memory)
         }
     }
@@ -80,8 +80,8 @@ struct LineTable: ~Copyable {
             let steps = (wanted &+ (stepLines &- 1)) / stepLines
             return steps &* stepLines
         }
-        let pieces = (wanted &+ pieceLines / 4) / pieceLines
-        return pieces &* pieceLines
+        let pieceCount = (wanted &+ pieceLines / 4) / pieceLines
+        return pieceCount &* pieceLines
     }
 
     // MARK: Steps
@@ -91,13 +91,13 @@ struct LineTable: ~Copyable {
         let hasDirectoryRoom = enlargeDirectoryIfFull(memory)
         guard hasDirectoryRoom, let directory else { return false }
         guard let piece = memory.allocateLines(bytes: added * Self.lineBytes) else {
-            if pieces == 0 {
+            if pieceCount == 0 {
                 removeDirectory(memory)
             }
             return false
         }
-        directory[pieces] = piece
-        pieces += 1
+        directory[pieceCount] = piece
+        pieceCount += 1
         bytes += added * Self.lineBytes
         append(lines: added)
         return true
@@ -139,13 +139,13 @@ struct LineTable: ~Copyable {
     }
 
     private mutating func removePiece(_ memory: some PolicyMemory) {
-        guard let directory, pieces > 0 else { return }
-        let removed = pieces == 1 ? lines : Self.pieceLines
-        pieces -= 1
-        memory.deallocateLines(directory[pieces], bytes: removed * Self.lineBytes)
+        guard let directory, pieceCount > 0 else { return }
+        let removed = pieceCount == 1 ? lines : Self.pieceLines
+        pieceCount -= 1
+        memory.deallocateLines(directory[pieceCount], bytes: removed * Self.lineBytes)
         bytes -= removed * Self.lineBytes
         setLines(lines - removed)
-        if pieces == 0 {
+        if pieceCount == 0 {
             removeDirectory(memory)
         }
     }
@@ -154,12 +154,12 @@ struct LineTable: ~Copyable {
 
     private mutating func enlargeDirectoryIfFull(_ memory: some PolicyMemory) -> Bool {
         let pointerBytes = MemoryLayout<UnsafeMutableRawPointer>.stride
-        guard pieces * pointerBytes == directoryBytes else { return true }
+        guard pieceCount * pointerBytes == directoryBytes else { return true }
         let larger = max(Self.directoryBytesMin, directoryBytes * 2)
         guard let allocated = memory.allocate(bytes: larger) else { return false }
         let pointers = allocated.bindMemory(to: UnsafeMutableRawPointer.self, capacity: larger / pointerBytes)
         if let directory {
-            pointers.update(from: directory, count: pieces)
+            pointers.update(from: directory, count: pieceCount)
         }
         removeDirectory(memory)
         directory = pointers

@@ -2,7 +2,7 @@
 ///
 /// Larger caches sample a smaller fraction of their keys. In a cache of `n` entries, a record is overwritten after about `n` rejections.
 struct RejectedKeys {
-    private static let count = 256
+    private static let recordCount = 256
     private static let recordsPerWord: UInt64 = 4
     private static let recordBits: UInt64 = 16
     private static let recordMask: UInt64 = 0xFFFF
@@ -23,10 +23,10 @@ struct RejectedKeys {
     /// Each word holds four records. A record consists of a nonzero 10-bit fingerprint of the key and the low six bits of the era.
     private var words = SIMD64<UInt64>.zero
 
-    /// Whether the key is part of the sample in a cache with this many entries. The probability is `count / entries`.
+    /// Whether the key is part of the sample in a cache with this many entries. The probability is `recordCount / entries`.
     static func isSampled(_ hash: UInt32, entries: Int) -> Bool {
         let fraction = mix(hash) &>> 32  // This is uniform in 0..<1, in units of 2^-32.
-        return fraction &* UInt64(entries) < (UInt64(count) &<< 32)
+        return fraction &* UInt64(entries) < (UInt64(recordCount) &<< 32)
     }
 
     mutating func record(_ hash: UInt32, era: UInt8) {
@@ -46,7 +46,7 @@ struct RejectedKeys {
 
     private static func position(_ hash: UInt32) -> Position {
         let mixed = mix(hash)
-        let index = (mixed &>> indexShift) % UInt64(count)
+        let index = (mixed &>> indexShift) % UInt64(recordCount)
         let fingerprint = (mixed &>> fingerprintShift) & fingerprintMask
         return Position(word: Int(index / recordsPerWord), shift: (index % recordsPerWord) &* recordBits, fingerprint: max(1, fingerprint))
     }
