@@ -110,9 +110,8 @@ extension TimeToLive {
     /// Converts a duration to whole milliseconds, and caps it at ``CachePolicy/secondsMax``. A negative duration becomes zero.
     init(capping duration: Duration) {
         let (seconds, attoseconds) = Swift.max(.zero, duration).components
-        let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
         let wholeSeconds = min(UInt64(seconds), CachePolicy.secondsMax)
-        self.init(milliseconds: wholeSeconds * 1000 + UInt64(attoseconds / attosecondsPerMillisecond))
+        self.init(milliseconds: wholeSeconds * 1000 + UInt64(attoseconds / Duration.attosecondsPerMillisecond))
     }
 }
 #endif

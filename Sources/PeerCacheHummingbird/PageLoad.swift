@@ -131,8 +131,9 @@ struct PageLoad {
     /// Shortens a lifetime by the `ttlJitter` option, but not below one millisecond.
     private func applyJitter(to lifetime: Duration, startedAt: WallTime) -> Duration {
         let jitter = Jitter(cache.options.ttlJitter)
-        let seed = ClockReading(rawValue: startedAt.milliseconds)
-        let shortened = jitter.shorten(lifetime, hash: publicHash(urlKey), clock: seed)
+        // The seed differs between URLs, and between loads of the same URL.
+        let seed = publicHash(urlKey) ^ startedAt.milliseconds
+        let shortened = jitter.shorten(lifetime, seed: seed)
         return max(.milliseconds(1), TimeToLive(capping: shortened).duration)
     }
 

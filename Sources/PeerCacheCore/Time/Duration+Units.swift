@@ -1,5 +1,8 @@
 // These conversions are for the edges at which a duration becomes a number, such as a call to NIO or a message to the user.
 extension Duration {
+    /// Converts the `attoseconds` of a duration's `components` to milliseconds.
+    @inlinable package static var attosecondsPerMillisecond: Int64 { 1_000_000_000_000_000 }
+
     /// The duration in nanoseconds, clamped to ±`Int64.max`.
     @inlinable package var nanosecondsSaturating: Int64 { TimeSpan(self).nanoseconds }
 

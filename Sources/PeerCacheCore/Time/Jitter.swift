@@ -4,7 +4,6 @@ package struct Jitter: Hashable, Sendable {
     private static let fractionBits = 16
     /// The scaled fraction that stands for 1.
     private static let whole = 1 << fractionBits
-    private static let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
 
     /// The largest fraction by which a TTL is shortened, in units of 1/65,536.
     package let scaledFraction: UInt64
@@ -24,14 +23,19 @@ package struct Jitter: Hashable, Sendable {
 
     /// Shortens `ttl` by a pseudorandom fraction below ``scaledFraction``. The key's `hash` and the write's approximate time are the seed.
     package func shorten(_ ttl: Duration, hash: UInt64, clock: ClockReading) -> Duration {
+        shorten(ttl, seed: hash ^ clock.rawValue)
+    }
+
+    /// Shortens `ttl` by a pseudorandom fraction below ``scaledFraction``. The same seed always gives the same fraction.
+    package func shorten(_ ttl: Duration, seed: UInt64) -> Duration {
         guard scaledFraction > 0 else { return ttl }
-        var random = SplitMix64(seed: hash ^ clock.rawValue)
+        var random = SplitMix64(seed: seed)
         let randomFraction = random.next() >> (UInt64.bitWidth - Self.fractionBits)
         let chosenFraction = (scaledFraction * randomFraction) >> Self.fractionBits
         let reduction = ttl / Self.whole * Int(chosenFraction)
 
         // Subtract whole milliseconds. A request would round a fractional TTL up, so the entry would expire later on the replica.
         let (seconds, attoseconds) = reduction.components
-        return ttl - .seconds(seconds) - .milliseconds(attoseconds / Self.attosecondsPerMillisecond)
+        return ttl - .seconds(seconds) - .milliseconds(attoseconds / Duration.attosecondsPerMillisecond)
     }
 }

@@ -5,7 +5,6 @@ package enum Lifetime {
     /// The longest lifetime, about 4.3 years. Two ticks can only be compared if they are at most `Tick.horizon` apart. The longest lifetime
     /// is 18 hours less than the horizon, so that an expiry time still compares correctly after the clock steps back.
     static let ticksMax = Int64(Tick.horizon.ticks) - (1 << 20)
-    private static let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
 
     /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is capped at `now` plus
     /// ``ticksMax``. No input causes an overflow.
@@ -26,7 +25,7 @@ package enum Lifetime {
     private static func timeToLive(_ ttl: Duration) -> TimeToLive {
         let (seconds, attoseconds) = ttl.components
         let wholeSeconds = seconds.multipliedReportingOverflow(by: 1000)
-        let total = wholeSeconds.partialValue.addingReportingOverflow(attoseconds / attosecondsPerMillisecond)
+        let total = wholeSeconds.partialValue.addingReportingOverflow(attoseconds / Duration.attosecondsPerMillisecond)
         if wholeSeconds.overflow || total.overflow {
             return TimeToLive(milliseconds: UInt64(Int64.max))
         }
