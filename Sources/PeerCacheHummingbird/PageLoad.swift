@@ -27,6 +27,8 @@ struct PageLoad {
     /// The response to this request, or nil if the handler was not called.
     var result: Result<Response, any Error>?
 
+    /// Calls the handler, sets ``result``, and returns the entry to cache.
+    /// - Parameter old: The expired entry that this load replaces, if the cache still has one.
     mutating func run(replacing old: CachedResponse?, handler: (Request) async throws -> Response) async throws -> Loaded<CachedResponse> {
         var stalePage = removedPage
         if case .page(let page)? = old, page.matchesScheme(of: directives) {
@@ -59,6 +61,7 @@ struct PageLoad {
         }
     }
 
+    /// The key that is being loaded.
     private var key: String { variants?.key(urlKey, request, directives) ?? urlKey }
 
     /// A marker that sends both waiting and later requests straight to the handler.
@@ -95,6 +98,7 @@ struct PageLoad {
         result = .success(response)
         guard case .success(var policy) = cache.policy(for: response, to: directives) else { return uncacheableMarker }
 
+        // Time that the response has spent in other caches counts against its lifetime. Only the remainder is shortened by the jitter.
         let age = response.age
         guard age < policy.freshFor.duration else { return uncacheableMarker }
         let remaining = applyJitter(to: policy.freshFor.duration - age, startedAt: startedAt)
@@ -111,6 +115,7 @@ struct PageLoad {
             result = .success(try await handler(request))
             return Loaded(.tooLarge, ttl: Self.streamingMarkerTTL)
         }
+        // A page cannot store trailers. The collector has consumed the body, so rebuild the response from the collected bytes.
         if let trailers = body.trailers {
             result = .success(response.replacingBody(with: body.bytes, trailers: trailers))
             return uncacheableMarker

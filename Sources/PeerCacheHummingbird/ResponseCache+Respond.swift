@@ -89,6 +89,7 @@ extension ResponseCache {
             return try await step(afterError: error, in: load, &lookup)
         }
 
+        // If this request has called the handler, it gets that response, whatever was cached.
         if let result = load?.result {
             let response = try result.get()
             return .respond(response.forwarded(directives, reason: pages.lastMiss(lookup.key)))
@@ -105,9 +106,11 @@ extension ResponseCache {
             lookup.variants = variants
             return .lookUpAgain
         case .uncacheable:
+            // The marker was not caused by the size, so assume that a body of unknown length fits.
             let response = try await handler(request)
             return .respond(await markBypassed(response, directives, key: lookup.key, assumedLength: 0))
         case .tooLarge:
+            // Assume that a body of unknown length is still too large, so that the marker stays.
             let response = try await handler(request)
             return .respond(await markBypassed(response, directives, key: lookup.key, assumedLength: .max))
         case nil:
@@ -148,6 +151,7 @@ extension ResponseCache {
         }
         try Task.checkCancellation()
 
+        // The load has removed a page that was too stale, and has abandoned itself. The next lookup starts a new load.
         if lookup.removedPage == nil, let removedPage = load?.removedPage {
             lookup.removedPage = removedPage
             return .lookUpAgain

@@ -90,6 +90,7 @@ final class MessagePackDecoder: Decoder {
             if case .text(let name) = key {
                 entries.add(MessagePackEntries.Entry(name: name, valueOffset: valueOffset), from: source)
             }
+            // A key may itself be a container, in which case `valueOffset` is only the end of its header.
             let keyEnd = try read { try source.end(of: keyOffset) }
             keyOffset = try read { try source.end(of: keyEnd) }
         }

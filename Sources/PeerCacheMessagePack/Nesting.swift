@@ -12,8 +12,11 @@ package struct Nesting {
     /// without opening a container.
     private static let levelsPerContainer = 4
 
+    /// The maximum for ``containerCount``.
     private let limit: Int
+    /// The number of arrays and maps around the current value.
     private var containerCount = 0
+    /// The number of `encode` calls around the current value, including those of wrappers.
     private var levelCount = 0
 
     init(containersMax: Int = Self.containersMax) {

@@ -8,8 +8,6 @@ struct NearRecord {
     /// Keys up to this length are stored inline. A longer key is copied to the heap, and the record holds its address.
     static let inlineKeyBytesMax = 20
     static let keyBytesMax = Int(UInt16.max)
-    /// The latest expiry that a record can hold, in milliseconds. It is about 9,000 years, and stands for no expiry.
-    static let expiresMax: UInt64 = 0xFFFF_FFFF_FFFF
 
     /// The position of each word in a record.
     enum Word {
@@ -32,6 +30,10 @@ struct NearRecord {
     /// The word that says how long an entry is valid. The lower 48 bits are its expiry, and the upper 16 bits are its epoch.
     struct Lifetime {
         private static let epochShift: UInt64 = 48
+        private static let expiryMask: UInt64 = 0xFFFF_FFFF_FFFF
+        /// The milliseconds that stand for no expiry. They exceed the 292 years of a `MonotonicTime`, so ``expires`` saturates and returns
+        /// `.distantFuture`. Every other time needs at most 44 bits, and cannot spill into the epoch.
+        private static let neverMilliseconds: UInt64 = 0xFFFF_FFFF_FFFF
 
         let bits: UInt64
 
@@ -41,11 +43,11 @@ struct NearRecord {
 
         /// The expiry is rounded down to whole milliseconds.
         init(epoch: UInt16, expires: MonotonicTime) {
-            let milliseconds = expires == .distantFuture ? NearRecord.expiresMax : UInt64(clamping: expires.milliseconds)
+            let milliseconds = expires == .distantFuture ? Self.neverMilliseconds : UInt64(clamping: expires.milliseconds)
             bits = (UInt64(epoch) &<< Self.epochShift) | milliseconds
         }
 
-        var expires: MonotonicTime { MonotonicTime(milliseconds: Int64(truncatingIfNeeded: bits & NearRecord.expiresMax)) }
+        var expires: MonotonicTime { MonotonicTime(milliseconds: Int64(truncatingIfNeeded: bits & Self.expiryMask)) }
         /// The epoch of the key's slot and cache when the value was requested (see ``NearStore``).
         var epoch: UInt16 { UInt16(truncatingIfNeeded: bits &>> Self.epochShift) }
     }

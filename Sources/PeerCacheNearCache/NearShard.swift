@@ -23,6 +23,7 @@ struct NearShard {
 
     /// The state that the shard's lock protects.
     struct State {
+        /// The number of records. They occupy the positions `0..<count` without gaps.
         fileprivate(set) var count = 0
         /// The position of the next record that the CLOCK algorithm examines.
         fileprivate var hand = 0
@@ -234,6 +235,7 @@ struct NearShard {
         state.pointee.sweepPosition = 0
     }
 
+    /// Keeps the sequence number odd while `body` runs, so that lock-free readers retry. The caller must hold the shard's lock.
     private func withWriteSection(_ body: () -> Void) {
         let before = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(before &+ 1, ordering: .relaxed)
@@ -252,11 +254,14 @@ struct NearShard {
         table.put(last, at: position, referenceBit: referenceBit)
     }
 
+    /// Replaces the table with one of twice the size. A record that finds no slot in the new index is appended to `unlinked`.
     private func grow(unlinked: inout NearRetired) {
         let old = table
         let larger = NearTable(slotCount: old.slotCount * 2)
         for position in 0..<count {
-            larger.put(record(position), at: position, referenceBit: old.referenceBits[position].load(ordering: .relaxed))
+            let copy = record(position)
+            let referenceBit = old.referenceBits[position].load(ordering: .relaxed)
+            larger.put(copy, at: position, referenceBit: referenceBit)
         }
         unlinked.tables.append(old)
         withWriteSection {

@@ -63,7 +63,8 @@ extension NearStore {
         token: Token? = nil,
         isWrite: Bool = false
     ) -> Insertion {
-        let (sum, overflow) = max(0, encodedBytes).addingReportingOverflow(key.count + Self.overheadBytes)
+        let valueBytes = max(0, encodedBytes)
+        let (sum, overflow) = valueBytes.addingReportingOverflow(key.count + Self.overheadBytes)
         let charge = overflow ? Int.max : sum
         let request = Request(
             hash: hash,
@@ -111,6 +112,7 @@ extension NearStore {
             return .done(.notStored)
         }
 
+        // Count the use only once, however many attempts the insertion takes.
         let recentUses = isFirst ? shard.recordUse(hash: request.hash) : shard.estimate(hash: request.hash)
         let frequency = request.isWrite ? .max : recentUses
         for _ in 0..<Self.evictionsPerLock {
@@ -118,6 +120,7 @@ extension NearStore {
                 store(object, request, in: shard, unlinked: &unlinked)
                 return .done(.stored)
             }
+            // A shard with few entries keeps them, and the caller evicts from another shard.
             guard hasAtLeastAverageCount(shard) else { break }
             switch evict(from: shard, forFrequency: frequency, now: request.now, unlinked: &unlinked) {
             case .evicted:
@@ -163,6 +166,7 @@ extension NearStore {
             expires: request.expires,
             deadline: request.deadline
         )
+        // The shard displaces other records if their probe sequence is full, so release their capacity.
         let firstDisplaced = unlinked.records.count
         shard.insert(record, unlinked: &unlinked)
         for displaced in unlinked.records[firstDisplaced...] {

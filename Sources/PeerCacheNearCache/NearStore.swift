@@ -48,7 +48,9 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         package var cost = 0
     }
 
+    /// The number of hash bits that select a shard.
     let shardBits: Int
+    /// The memory of all shards, which are ``NearShard/stride`` bytes apart.
     private let base: UnsafeMutableRawPointer
     /// The clock reading of each cache's latest clear. An entry whose stamp is at or below that reading counts as a miss.
     let clearWatermarks: UnsafeMutablePointer<Atomic<ClockReading>>
@@ -60,13 +62,17 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     package let readers = NearReaders()
     /// The unlinked entries that a reader may still see, each with the ``NearReaders`` epoch in which it was unlinked.
     let retired = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
+    /// The total cost of the entries in ``retired``, in bytes.
     let retiredCost = Atomic<Int>(0)
+    /// Lets a writer skip the lock of ``retired`` if there is nothing to destroy.
     let isRetiredEmpty = Atomic<Bool>(true)
     let limits: Limits
+    /// The number of entries, and their total cost in bytes. Both include the capacity that insertions in progress have reserved.
     let entries = Atomic<Int>(0)
     let cost = Atomic<Int>(0)
     /// The next shard to evict from when the inserting shard has fewer entries than average.
     let nextVictimShard = Atomic<Int>(0)
+    /// A counter whose low bits select the shard that the sweep visits next.
     let sweepShard = Atomic<Int>(0)
 
     /// - Parameter shards: The shard count, rounded up to a power of two in `1...256`. More shards reduce contention between writers, but
@@ -138,6 +144,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         for _ in 0..<Self.lockFreeAttemptsMax {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
             case .found(let match):
+                // This is the opposite of `isInvalidated`, for the words that the lookup has already read.
                 let isValid = match.clock > clearWatermark(cache) && UInt64(match.lifetime.epoch) == epoch(of: hash, in: cache)
                 guard isValid, let object = UnsafeRawPointer(bitPattern: UInt(match.object)) else {
                     readers.leave(readerSlot)
@@ -171,6 +178,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         return Hit(object: UnsafeRawPointer(object.toOpaque()), expires: record.expires, clock: record.clock, readerSlot: nil)
     }
 
+    /// Ends the use of a ``Hit``. Pass the hit's `object` and `readerSlot`.
     package func leave(_ object: UnsafeRawPointer, readerSlot: NearReaders.ReaderSlot?) {
         if let readerSlot {
             readers.leave(readerSlot)
@@ -204,7 +212,10 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     }
 
     /// Tries to extend an expired entry, though never beyond its deadline. Returns whether the key now has an unexpired entry.
-    /// - Parameter newExpiry: Receives the clock reading in the entry's stamp. It runs under a lock, so it must not call the store.
+    /// - Parameters:
+    ///   - now: The current time, which must be in whole milliseconds. A record rounds its expiry down to those, so an expiry within the
+    ///     current millisecond could otherwise count as later than `now`, although the stored one is not.
+    ///   - newExpiry: Receives the clock reading in the entry's stamp. It runs under a lock, so it must not call the store.
     package func extend(
         hash: UInt64,
         cache: UInt16,

@@ -63,6 +63,7 @@ struct NearTable {
 
     var slotCount: Int { base.load(as: Int.self) }
 
+    /// Wraps an index around at the end of the slots.
     var mask: Int { slotCount &- 1 }
 
     var recordsMax: Int { slotCount / 2 }

@@ -25,6 +25,7 @@ extension ByteStore {
         var cursor = StoredHash.first(inBucket: max(0, first))
         while cursor < StoredHash.end {
             let bucket = StoredHash.bucket(at: cursor)
+            // Stop only at the start of a bucket, because the caller resumes the listing by a bucket's number.
             if cursor == StoredHash.first(inBucket: bucket) {
                 nextBucket = bucket
                 guard entries < Self.entriesMax, keyBytes < Self.keyBytesMax else { break }

@@ -24,6 +24,7 @@ extension ByteStore {
     /// each time it holds a lock. Call it regularly, so that an idle store also frees memory.
     package func expire(now: Tick, entriesMax: Int) -> Int {
         var dropped = 0
+        // The work is done when every shard in a row has had nothing left to expire.
         var idleShards = 0
         while idleShards < shardCount, dropped < entriesMax {
             let hand = expiryHand.wrappingAdd(1, ordering: .relaxed).oldValue
@@ -95,7 +96,7 @@ extension ByteStore {
 
     // MARK: Sweep phases, each of which returns whether it has work left
 
-    /// Returns pages to the system until the store is within its limit. It isAtShardStart with free pages, and then evicts round-robin.
+    /// Returns pages to the system until the store is within its limit. It starts with free pages, and then evicts round-robin.
     private func shrink(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         var idleShards = 0
         while shared.budget.pointee.isExceeded, idleShards < shardCount {

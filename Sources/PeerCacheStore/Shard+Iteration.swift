@@ -11,6 +11,7 @@ extension Shard {
         valueBytesMax: () -> Int,
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
     ) -> Stamp {
+        // The last stored hash of the bucket. The first one of the next bucket would not fit into 32 bits if this is the last bucket.
         let last = UInt32(truncatingIfNeeded: StoredHash.first(inBucket: bucket.index + 1) - 1)
         var cursor: UInt32? = UInt32(truncatingIfNeeded: StoredHash.first(inBucket: bucket.index))
         while let start = cursor, start <= last {

@@ -20,6 +20,7 @@ extension Shard {
         self.now = now
         while progress.dropped < dropsMax {
             guard case .due(let handle) = wheel.next(now: now, scansLeft: &scansLeft, entries) else {
+                // If scans are left, the wheel has stopped because nothing more is due.
                 progress.isComplete = scansLeft > 0
                 break
             }

@@ -43,6 +43,7 @@ extension Shard {
             }
             return .older
         }
+        // The version only matters if it contradicts the stamps. Even then, it cannot bring back a write from before a clear.
         guard newVersion > storedVersion, stamp <= storedStamp else { return nil }
         guard stamp > shared.caches.pointee.watermark(cache) else { return nil }
         raiseWatermark(hash: request.hash, to: storedStamp.successor, of: cache)

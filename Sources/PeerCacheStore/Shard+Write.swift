@@ -47,10 +47,12 @@ extension Shard {
         }
 
         var existing = findUncleared(request)
+        // Check a given stamp first, so that a write that will be rejected evicts nothing. A new stamp is checked once it exists.
         if let stamp, let rejected = rejection(request, stamp: stamp, existing: existing, isNewStamp: false) {
             return .done(rejected, stamp)
         }
 
+        // A write that finds no room still needs a stamp, because discarding it removes the key's old value and raises the watermark.
         var hasRoom = false
         var isStorable = isWithinSizeLimits(request)
         if isStorable {
@@ -99,8 +101,15 @@ extension Shard {
         }
         let lifetime = request.expiry(writeStamp)
         guard hasRoom, !lifetime.isExpired else {
-            let cause: RemovalCause = lifetime.isExpired ? .expired : .notStored
-            return discard(request, stamp: writeStamp, existing: existing, cause: request.isTombstone ? .removed : cause)
+            let cause: RemovalCause =
+                if request.isTombstone {
+                    .removed
+                } else if lifetime.isExpired {
+                    .expired
+                } else {
+                    .notStored
+                }
+            return discard(request, stamp: writeStamp, existing: existing, cause: cause)
         }
 
         store(request, stamp: writeStamp, expiry: lifetime.tick, existing: existing, &pending)
@@ -141,6 +150,7 @@ extension Shard {
             return nil
         }
         if existing != 0 {
+            // An equal stamp means that this very write has already been stored.
             return stamp == latest ? .stored : .superseded
         }
         recordRejection(of: request)

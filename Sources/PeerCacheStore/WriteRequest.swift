@@ -46,6 +46,7 @@ struct WriteRequest {
         return true
     }
 
+    /// Whether a caller wrote or removed the value. This is `false` for the result of a load.
     var isExplicit: Bool {
         switch content {
         case .value(_, _, .fill), .absence:

@@ -42,7 +42,7 @@ struct AdminRequest: Sendable {
         var rest = text[...]
         while let byte = rest.popFirst() {
             let digits = rest.prefix(2)
-            if byte == UInt8(ascii: "%"), digits.count == 2, let value = UInt8(String(decoding: digits, as: UTF8.self), radix: 16) {
+            if byte == UInt8(ascii: "%"), let value = Self.byte(fromHexadecimal: digits) {
                 bytes.append(value)
                 rest = rest.dropFirst(2)
             } else if byte == UInt8(ascii: "+") {
@@ -52,6 +52,12 @@ struct AdminRequest: Sendable {
             }
         }
         return String(validating: bytes, as: UTF8.self)
+    }
+
+    /// Returns the byte that two hexadecimal digits stand for, or nil if they cannot be parsed.
+    private static func byte(fromHexadecimal digits: some Collection<UInt8>) -> UInt8? {
+        guard digits.count == 2 else { return nil }
+        return UInt8(String(decoding: digits, as: UTF8.self), radix: 16)
     }
 }
 

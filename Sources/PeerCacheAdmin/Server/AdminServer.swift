@@ -63,6 +63,7 @@ package final class AdminServer: Sendable {
             state.listener = listener
             return state.isStopped
         }
+        // If `stop` ran during the bind, it has not seen this listener.
         if isStopped {
             listener.close(promise: nil)
         }

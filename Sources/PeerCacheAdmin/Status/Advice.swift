@@ -10,6 +10,8 @@ package enum AdviceKind: String, Sendable, CaseIterable {
 }
 
 extension ClusterStatus {
+    /// ``CacheTotals`` has rates per second, but the thresholds below are per minute.
+    private static let secondsPerMinute = 60.0
     /// Below these numbers of reads and loads per minute, the averages are too noisy to base advice on.
     private static let readsPerMinuteMin = 1000.0
     private static let loadsPerMinuteMin = 20.0
@@ -36,7 +38,8 @@ extension ClusterStatus {
 
     private func uselessCacheAdvice(for cache: CacheTotals) -> Finding? {
         guard let costs = cache.costs, costs.isUseless == true else { return nil }
-        guard cache.readCount * 60 >= Self.readsPerMinuteMin, cache.loads * 60 >= Self.loadsPerMinuteMin else { return nil }
+        guard cache.readCount * Self.secondsPerMinute >= Self.readsPerMinuteMin else { return nil }
+        guard cache.loads * Self.secondsPerMinute >= Self.loadsPerMinuteMin else { return nil }
 
         let secondsPerRead = costs.readSeconds / cache.readCount
         let secondsPerLoad = costs.loadSeconds / cache.loads
@@ -54,7 +57,7 @@ extension ClusterStatus {
 
     private func softTimeoutAdvice(for cache: CacheTotals) -> Finding? {
         guard let softMilliseconds = cache.costs?.softMilliseconds, softMilliseconds > 0 else { return nil }
-        guard cache.loads * 60 >= Self.loadsPerMinuteMin else { return nil }
+        guard cache.loads * Self.secondsPerMinute >= Self.loadsPerMinuteMin else { return nil }
 
         let softNanoseconds = softMilliseconds * 1e6
         guard let fastLoadNanoseconds = cache.loadHistogram.quantile(0.05, .loads), fastLoadNanoseconds > softNanoseconds else {
@@ -74,7 +77,7 @@ extension ClusterStatus {
         guard hasNearlyFullStore, let ratios = hitRatios else { return nil }
         let gain = ratios.double - ratios.now
         let readsPerSecond = caches.reduce(0) { $0 + $1.readCount }
-        guard gain >= Self.hitRatioGainMin, readsPerSecond * 60 >= Self.readsPerMinuteMin else { return nil }
+        guard gain >= Self.hitRatioGainMin, readsPerSecond * Self.secondsPerMinute >= Self.readsPerMinuteMin else { return nil }
 
         let now = NumberFormat.percent(ratios.now, of: 1)
         let double = NumberFormat.percent(ratios.double, of: 1)

@@ -113,6 +113,7 @@ package struct ClusterStatus: Sendable {
         let suspectCount = present.count { $0.status == .suspect }
         let lost = deadCount + suspectCount
         let total = deadCount + present.count
+        // With only two members, a partition cannot be told apart from the failure of the other member.
         return total > 2 && lost * 2 > total
     }
 

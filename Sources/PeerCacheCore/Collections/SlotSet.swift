@@ -1,7 +1,7 @@
 /// A set of slots, stored as a 2 KiB bitmap.
 ///
 /// This does not use `BitSet` of swift-collections, because dependencies are not optimised in test builds. In those builds, `BitSet` is 15
-/// to 50 times slower for the operations that the simulator runs for every slot.
+/// to 50 times slower for the operations that run once for each of the 16,384 slots.
 package struct SlotSet: Hashable, Sendable {
     /// The encoded size. Slot 0 is the lowest bit of the first byte.
     package static let byteCount = Slot.count / 8

@@ -45,6 +45,7 @@ package struct ClusterTime: Sendable {
     private let startedAt: MonotonicTime
     /// When this peer's time last advanced towards another peer's time.
     private var lastAdjustedAt: MonotonicTime
+    /// The disagreement in progress. Only one peer is tracked at a time.
     private var disagreement: Disagreement?
     /// The offset that `restart(at:)` will adopt.
     private var nextOffset: ClockOffset?
@@ -133,6 +134,7 @@ package struct ClusterTime: Sendable {
     ) -> HandshakeResult {
         let remote = reading.time
         let skew = Skew(of: remote, delay: delay, from: time(at: now))
+        // A reading of zero means that the time is unknown, so there is nothing to disagree with.
         let hasTime = remote > .distantPast
         guard hasTime, skew != .tolerable else {
             _ = merge(reading, at: now)

@@ -13,8 +13,10 @@ package struct DurationBuckets: Sendable {
     /// The buckets for operations and remote calls. Durations range from 0.1 ms within a data centre to 10 s for a slow load.
     package static let calls = DurationBuckets(
         microseconds: [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 100_000, 500_000, 2_000_000, 10_000_000])
+    /// The buckets for loader calls.
     package static let loads = DurationBuckets(
         microseconds: [5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000])
+    /// The buckets for the time that a task waits for an event loop.
     package static let delays = DurationBuckets(microseconds: [1000, 5000, 20_000, 50_000, 100_000, 200_000, 500_000, 2_000_000])
 
     /// Returns the bucket for a duration. A linear search is enough, because most durations are in the first buckets.
@@ -39,7 +41,9 @@ extension [UInt64] {
             let countInBucket = Double(self[index])
             if countInBucket > 0, countBelow + countInBucket >= rank {
                 let lower = index == 0 ? 0 : Double(buckets.bounds[index - 1].nanoseconds)
-                return lower + (Double(bound.nanoseconds) - lower) * (rank - countBelow) / countInBucket
+                let width = Double(bound.nanoseconds) - lower
+                let rankInBucket = rank - countBelow
+                return lower + width * rankInBucket / countInBucket
             }
             countBelow += countInBucket
         }

@@ -8,8 +8,11 @@ extension ByteStore {
     package func protect(_ cache: CacheIndex, in share: ProtectedShare) throws(StoreError) {
         try quotas.withLock { (quotas) throws(StoreError) in
             guard !isProtected(cache) else { return }
+            // A protected cache needs its own eviction lists in every shard. A cache with a quota already has them, and has paid for them.
             let charge = quotas.contains(cache.value) ? 0 : shardCount * EvictionOrder.setCharge
             try reserveFixed(charge)
+
+            // Shards do not learn the limit when they are created, because they only need it to compute the shares.
             updateShardLimits()
             for number in 0..<shardCount {
                 lockedShards[number].withLock { shard in
@@ -20,7 +23,7 @@ extension ByteStore {
         }
     }
 
-    /// The caller must hold the lock of ``quotas``, so that all shards agree.
+    /// Returns whether a cache has a share. The caller must hold the lock of ``quotas``, so that all shards agree with the first.
     func isProtected(_ cache: CacheIndex) -> Bool {
         lockedShards[0].withLock { $0.order.share(of: cache.value) != nil }
     }

@@ -42,6 +42,7 @@ extension ByteStore {
                 }
             }
         }
+        // Spread the evictions over the shards first. The second call removes what rounding or concurrent writes have left.
         evictEvenly(cache.value)
         enforceQuota(cache.value, from: 0)
     }

@@ -2,6 +2,7 @@ internal import Synchronization
 
 /// Tells lock-free readers which hits would change the eviction order. A reader takes the shard's lock only to record such a hit.
 struct HitFilter: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
+    /// Holds the current era, or one of the special values below.
     let word: UnsafeMutablePointer<Atomic<UInt32>>
 
     /// Special values of `word`. They are above 255, so they cannot be confused with an ``EraClock`` reading.
@@ -13,6 +14,7 @@ struct HitFilter: @unchecked Sendable {  // This is only an address, and the mem
         word.pointee.store(UInt32(era), ordering: .relaxed)
     }
 
+    /// Asks readers to report every hit.
     func setEachHit() {
         word.pointee.store(Self.eachHit, ordering: .relaxed)
     }

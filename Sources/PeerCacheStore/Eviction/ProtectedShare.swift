@@ -10,6 +10,7 @@ package enum ProtectedShare: Int, Sendable {
 
     /// The bytes that each group uses in one shard.
     struct Usage {
+        /// The vector serves as a fixed-size array, indexed by the share's raw value.
         private var bytes = SIMD4<Int>()
 
         subscript(share: ProtectedShare) -> Int {
@@ -18,6 +19,7 @@ package enum ProtectedShare: Int, Sendable {
         }
     }
 
+    /// Returns the size of this share, given the memory limit in bytes.
     func bytes(of limit: Int) -> Int {
         switch self {
         case .rateLimits:

@@ -34,11 +34,11 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     init(countMax: Int, policy: PolicyKind, capacities: ModelCapacities) {
         self.countMax = countMax
         self.capacities = capacities
-        let count = countMax + 1
-        let chainCount = ByteStore.powerOfTwo(atMost: count)
-        keys = .allocate(capacity: count)
-        links = .allocate(capacity: Model.count * count)
-        links.initialize(repeating: SampledLink(), count: Model.count * count)
+        let positionCount = countMax + 1  // Position 0 stands for no key, and is unused.
+        let chainCount = ByteStore.powerOfTwo(atMost: positionCount)
+        keys = .allocate(capacity: positionCount)
+        links = .allocate(capacity: Model.count * positionCount)
+        links.initialize(repeating: SampledLink(), count: Model.count * positionCount)
         chains = .allocate(capacity: chainCount)
         chains.initialize(repeating: 0, count: chainCount)
         chainMask = chainCount - 1

@@ -24,6 +24,7 @@ extension Shard {
         var evicted = 0
         while true {
             let hasChunks = allocate(&pending, request.layout)
+            // An overwrite reuses the existing entry's header and its place in the index.
             if hasChunks, existing != 0 {
                 return .ready
             }
@@ -54,6 +55,7 @@ extension Shard {
         evicted: inout Int,
         strategy: RoomStrategy
     ) -> AllocationResult? {
+        // Look for a donor only before the first eviction. After that, the attempt keeps evicting from this shard.
         if evicted == 0, strategy == .preferDonor {
             let ownVictim = nextVictim()
             if let donor = shared.ages.pointee.donor(for: number, own: ownVictim, now: request.now, hand: &donorCursor) {

@@ -53,11 +53,13 @@ struct ShardAges: ~Copyable {
     private static let marginTicks: Int32 = 64
     /// The age of a donor's oldest value must also exceed `ageFactor` times the age of the oldest value in the writer's own shard.
     private static let ageFactor: Int32 = 2
+    /// One search for a donor examines at most this many shards.
     private static let candidatesMax = 8
 
     private let shardCount: Int
     /// The encoded ``Victim`` of each shard, or 0 if the shard is empty.
     private let victims: UnsafeMutablePointer<Atomic<UInt64>>
+    /// The counter behind ``next()``.
     private let hand = Atomic<Int>(0)
 
     init(shards: Int) {
@@ -97,6 +99,7 @@ struct ShardAges: ~Copyable {
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard shardCount > 1 else { return nil }
         let ownAge = max(0, own?.age(at: now) ?? 0)
+        // The product below would overflow, and no donor could be that much older anyway.
         guard ownAge <= Int32.max / Self.ageFactor else { return nil }
 
         var best: Int? = nil

@@ -14,6 +14,7 @@ package enum Lifetime {
 
         // The stamp's time has 48 bits and the lifetime has 63 bits, so their sum is exact.
         let end = stamp.time + timeToLive(ttl)
+        // Count from `now` in 64 bits, because a `Tick` wraps around and could not represent a very long lifetime.
         let lifetimeTicks = Tick.count(until: end) - Tick.count(until: stamp.time)
         let ticksUntilStamp = Int64(now.distance(to: Tick(at: stamp.time)))
         let ticksLeft = ticksUntilStamp + lifetimeTicks + Int64(staleWindow.ticks)

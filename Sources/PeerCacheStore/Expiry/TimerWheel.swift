@@ -30,6 +30,7 @@ package struct TimerWheel {
     private static let headFlag: UInt32 = 1 << 31
     package static let tableBytes = (listCount + 1) * MemoryLayout<UInt32>.stride
 
+    /// The handle of each list's first entry, or 0 if the list is empty.
     private let heads: UnsafeMutablePointer<UInt32>
     /// A bit mask of the non-empty lists of each level. The vector serves as a fixed-size array, because `InlineArray` needs macOS 26.
     private var occupied = SIMD8<UInt64>.zero
@@ -39,6 +40,7 @@ package struct TimerWheel {
     private var target: Tick
     private var level = 0
     private var unvisited: UInt64 = 0
+    /// Whether a pass is in progress.
     private var isScanning = false
     package private(set) var count = 0
 
@@ -71,6 +73,7 @@ package struct TimerWheel {
         1 << UInt64(list % listsPerLevel)
     }
 
+    /// Returns the number of lists in a level.
     private static func size(ofLevel level: Int) -> UInt32 {
         UInt32(level == topLevel ? listsInTopLevel : listsPerLevel)
     }

@@ -3,9 +3,11 @@ internal import Synchronization
 /// Resizes the index. A block grows by two lines at a time. It splits when it can grow no further, and it shrinks when it is sparse. Every
 /// change that lock-free readers can see is made under the sequence lock.
 extension ShardIndex {
+    /// The result of making room for an entry.
     enum Room: Sendable {
         case ready
         case noMemory
+        /// The lines that the hash probes are full, and more memory would not help.
         case crowded
     }
 
@@ -140,6 +142,7 @@ extension ShardIndex {
         _ seqLock: SeqLock
     ) -> Room {
         let run = location.run
+        // A block with a single word cannot be halved. Give it more words, so that the next step can split it.
         if run.count == 1 {
             return deepen(location, &slab, seqLock)
         }

@@ -22,6 +22,7 @@ struct ShardIndex {
 
     /// Returns the first line to probe in a block of `lines` lines. The keys of a block share their top bits, so the hash is mixed first.
     static func line(_ hash: UInt32, _ lines: Int) -> Int {
+        // The factor is 2^32 divided by the golden ratio. Scaling by `lines / 2^32` then maps the result to a line without a division.
         let mixed = UInt64(hash &* 0x9E37_79B1)
         let scaled = mixed &* UInt64(truncatingIfNeeded: lines)
         return Int(truncatingIfNeeded: scaled &>> 32)
@@ -283,10 +284,14 @@ struct ShardIndex {
         let location = self.location(hash)
         let next = end(of: location, hash)
         if location.word.isEmpty {
-            // A joining peer checks all slots of its empty store several times.
+            // This shortcut matters because a joining peer checks all slots of its empty store several times.
             body(UnsafeMutableBufferPointer(start: nil, count: 0))
         } else {
-            withHandles(in: location.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
+            withHandles(
+                in: location.word,
+                where: { handle in entries[handle].hash >= hash && entries[handle].slot == slot },
+                body
+            )
         }
         guard StoredHash.slot(at: next) == slot else { return nil }
         return UInt32(truncatingIfNeeded: next)

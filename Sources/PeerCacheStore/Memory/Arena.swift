@@ -28,11 +28,14 @@ struct Arena: ~Copyable {
         var committedCount = 0
     }
 
+    /// The address of page 0, which does not exist. The reserved memory starts one page later.
     let base: UnsafeMutableRawPointer
+    /// The record of each page, indexed by the page's number.
     let records: UnsafeMutablePointer<PageRecord>
     /// The number of free pages in each unit. It is only used if a unit has several pages.
     private let freeInUnit: UnsafeMutablePointer<UInt8>
     private let pagesPerUnit: Int
+    /// The storage of ``readableEnd``.
     private let readableOffset = Atomic<Int>(0)
     /// Whether the pool has a free page. It can be read without the pool's lock.
     private let hasFreePage = Atomic(false)
@@ -77,9 +80,7 @@ struct Arena: ~Copyable {
     }
 
     /// Any thread can read the arena up to this offset without crashing. The value never decreases.
-    var readableEnd: Int {
-        get { readableOffset.load(ordering: .acquiring) }
-    }
+    var readableEnd: Int { readableOffset.load(ordering: .acquiring) }
 
     /// Returns whether it is safe to read `bytes` bytes at an offset that may be stale.
     static func contains(_ offset: Int, bytes: Int, end: Int) -> Bool {
@@ -198,6 +199,7 @@ struct Arena: ~Copyable {
     /// Commits more pages. The arena grows in steps called *extents*. This commits as much of the current extent as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         var pages = min(pagesPerExtent - pool.committedCount % pagesPerExtent, pagesMax - pool.committedCount)
+        // Other threads change the budget too, so a reservation can fail again. Each attempt asks for at least one unit less.
         while pages > 0, !budget.reserve(pages * Self.pageCharge) {
             let affordablePages = (budget.limit - budget.usedBytes) / Self.pageCharge
             let units = min(pages - 1, affordablePages) / pagesPerUnit
@@ -211,7 +213,9 @@ struct Arena: ~Copyable {
             return false
         }
         pool.committedCount += pages
+        // Page numbers start at 1, so the last committed page ends at page `committedCount + 1`.
         readableOffset.store((pool.committedCount + 1) * Self.pageBytes, ordering: .releasing)
+        // Link the units from last to first, so that the lowest address is used first.
         for page in stride(from: first, to: first + pages, by: pagesPerUnit).reversed() {
             records.link(UInt32(page), to: &pool.freeUnits)
         }

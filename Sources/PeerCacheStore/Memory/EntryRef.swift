@@ -98,9 +98,7 @@ struct EntryRef {
     // MARK: Fields
 
     /// The key's ``StoredHash``.
-    var hash: UInt32 {
-        get { RelaxedAtomics.load32(address + Offset.hash) }
-    }
+    var hash: UInt32 { RelaxedAtomics.load32(address + Offset.hash) }
 
     /// The slab item of the first chunk, or 0 if the entry is free.
     var chunk: UInt32 {
@@ -111,44 +109,30 @@ struct EntryRef {
     private var length: UInt32 { RelaxedAtomics.load32(address + Offset.length) }
 
     /// The combined length of the tags and the value.
-    var contentBytes: UInt32 {
-        get { length & Self.contentBytesMax }
-    }
+    var contentBytes: UInt32 { length & Self.contentBytesMax }
 
     /// The number of tags, including padding.
     var tagCount: UInt8 {
-        get {
-            let code = (length &>> Self.tagCodeShift) & ValueTags.codeMax
-            return UInt8(truncatingIfNeeded: ValueTags.length(ofCode: code))
-        }
+        let code = (length &>> Self.tagCodeShift) & ValueTags.codeMax
+        return UInt8(truncatingIfNeeded: ValueTags.length(ofCode: code))
     }
 
     /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value.
-    var isAbsence: Bool {
-        get { (length & Self.absence) != 0 }
-    }
+    var isAbsence: Bool { (length & Self.absence) != 0 }
 
     /// The tick at which the entry expires. It is only valid if ``State/expires`` is set.
-    var expiry: Tick {
-        get { Tick(RelaxedAtomics.load32(address + Offset.expiry)) }
-    }
+    var expiry: Tick { Tick(RelaxedAtomics.load32(address + Offset.expiry)) }
 
-    var clock: ClockReading {
-        get { ClockReading(rawValue: RelaxedAtomics.load(address + Offset.clock)) }
-    }
+    var clock: ClockReading { ClockReading(rawValue: RelaxedAtomics.load(address + Offset.clock)) }
 
-    var origin: UInt32 {
-        get { RelaxedAtomics.load32(address + Offset.origin) }
-    }
+    var origin: UInt32 { RelaxedAtomics.load32(address + Offset.origin) }
 
     private var status: Status {
         get { Status(bits: RelaxedAtomics.load32(address + Offset.status)) }
         nonmutating set { RelaxedAtomics.store32(address + Offset.status, newValue.bits) }
     }
 
-    var cache: UInt16 {
-        get { status.cache }
-    }
+    var cache: UInt16 { status.cache }
 
     var state: State {
         get { status.state }

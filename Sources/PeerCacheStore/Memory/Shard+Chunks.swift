@@ -132,11 +132,13 @@ extension Shard {
 
     private func fillChain(_ pending: PendingWrite, _ request: WriteRequest, _ layout: ChunkLayout) {
         let chunk = slab.address(pending.chunk)
+        // The key's length and the link to the first piece share the chunk's first word.
         let link = UInt64(pending.firstPiece) << (ChunkLayout.firstLinkOffset * UInt8.bitWidth)
         RelaxedAtomics.store(chunk, UInt64(request.key.count) | link)
         var writer = WordWriter(chunk + ChunkLayout.chainHeaderBytes, head: 0, headBytes: 0)
         writer.append(request.key)
         writer.append(request.tags)
+        // The tags always fit into the first chunk, and the value takes the rest of it.
         let firstValueBytes = layout.firstContentBytes - request.tags.count
         writer.append(UnsafeRawBufferPointer(rebasing: request.value[..<firstValueBytes]))
         writer.finish()

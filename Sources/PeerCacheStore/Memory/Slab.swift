@@ -102,6 +102,7 @@ struct Slab: ~Copyable {
         let record = record(page)
         let item: UInt32
         if record.pointee.free != PageRecord.none {
+            // Reuse a freed item. Its first word links to the next one.
             item = (page &<< Self.pageShift) | UInt32(record.pointee.free)
             record.pointee.free = UInt16(truncatingIfNeeded: RelaxedAtomics.load(address(item)))
         } else {

@@ -68,6 +68,7 @@ package struct BucketDigest: Hashable, Sendable {
     package func advanced(to unit: UInt32) -> BucketDigest {
         var digest = self
         guard unit > newestUnit else { return digest }
+        // Each new unit takes over the cell of the oldest one, whose checksum moves into `older`.
         for step in 1...min(UInt32(Self.units), unit - newestUnit) {
             let position = Int((newestUnit &+ step) % UInt32(Self.units))
             digest.older ^= digest.cells[position]

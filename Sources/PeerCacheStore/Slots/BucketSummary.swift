@@ -5,6 +5,7 @@ package struct BucketSummary: Hashable, Sendable {
     /// The maximum number of summaries in one request.
     package static let countMax = 512
     /// The number of 32-bit words in an encoded digest.
+    /// Besides the checksums of the recent time units, they are the newest unit and the checksum of all older entries.
     package static let words = BucketDigest.units + 2
 
     package var index: BucketIndex
@@ -25,6 +26,7 @@ package struct BucketSummary: Hashable, Sendable {
         let local = digest.advanced(to: newest)
         let others = other.digest.advanced(to: newest)
         let highest = max(watermark, other.watermark)
+        // The checksum of the older entries is only comparable if neither replica has dropped anything.
         if highest == .zero, local.older != others.older {
             return true
         }

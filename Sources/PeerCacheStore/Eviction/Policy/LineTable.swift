@@ -9,9 +9,11 @@ struct LineTable: ~Copyable {
     static let lineBytes = 64
     static let pieceBytes = 16 << 10
     static let pieceLines = pieceBytes / lineBytes
+    /// A table of less than one piece grows by a multiple of this many lines.
     static let stepLines = 8
     private static let directoryBytesMin = 64
 
+    /// The number of lines.
     private(set) var lines = 0
     /// The bytes allocated, including the directory.
     private(set) var bytes = 0
@@ -19,6 +21,7 @@ struct LineTable: ~Copyable {
     /// Selects the hash bits that give a line's index. It is `2 * p - 1`, where `p` is `lines` rounded down to a power of two.
     private var mask: UInt32 = 0
     private var pieceCount = 0
+    /// The address of each piece.
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?
     private var directoryBytes = 0
 
@@ -103,6 +106,7 @@ struct LineTable: ~Copyable {
         return true
     }
 
+    /// Replaces the only piece, which is smaller than 16 KiB, with a larger copy.
     private mutating func enlargePiece(lines wanted: Int, _ memory: some PolicyMemory) -> Bool {
         guard let directory, let piece = memory.allocateLines(bytes: wanted * Self.lineBytes) else { return false }
         RelaxedAtomics.copy(to: piece, from: directory[0], bytes: lines * Self.lineBytes)
@@ -113,6 +117,7 @@ struct LineTable: ~Copyable {
         return true
     }
 
+    /// Initializes new lines. Each is a copy of the line whose index lacks the top bit, because that line has held its keys so far.
     private mutating func append(lines added: Int) {
         let first = lines
         setLines(lines + added)

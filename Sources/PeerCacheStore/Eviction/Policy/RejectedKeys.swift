@@ -41,14 +41,21 @@ struct RejectedKeys {
         let position = Self.position(hash)
         let record = (words[position.word] &>> position.shift) & Self.recordMask
         guard (record &>> Self.eraBits) == position.fingerprint else { return nil }
-        return (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask
+
+        // The record's lowest byte also has two bits of the fingerprint, which the mask removes from the difference.
+        let lowestByte = UInt8(truncatingIfNeeded: record)
+        return (era &- lowestByte) & Self.eraMask
     }
 
     private static func position(_ hash: UInt32) -> Position {
         let mixed = mix(hash)
         let index = (mixed &>> indexShift) % UInt64(recordCount)
         let fingerprint = (mixed &>> fingerprintShift) & fingerprintMask
-        return Position(word: Int(index / recordsPerWord), shift: (index % recordsPerWord) &* recordBits, fingerprint: max(1, fingerprint))
+        let word = Int(index / recordsPerWord)
+        let shift = (index % recordsPerWord) &* recordBits
+
+        // A fingerprint of zero would match an empty record.
+        return Position(word: word, shift: shift, fingerprint: max(1, fingerprint))
     }
 
     /// Spreads a hash's bits by multiplying it by 2^64 divided by the golden ratio.

@@ -51,6 +51,7 @@ struct TinyLFU: ~Copyable {
         // While the main queue has room, entries move there without passing the admission filter.
         for _ in 0..<Self.movesPerInsert {
             let oldest = window.back
+            // The new entry always starts in the window, even if it is larger than the window.
             guard window.cost > windowCostMax, oldest != handle else { break }
             guard hasRoom(for: oldest, entries) else { break }
             moveToMain(oldest, entries)
@@ -179,6 +180,7 @@ struct TinyLFU: ~Copyable {
         if mayContinue, requeueIfUsed(mainVictim, era: era, entries) {
             return .moved
         }
+        // While the working set changes, the old frequencies are misleading, so the admission filter is skipped.
         if shift.isDetected {
             return .evict(mainVictim)
         }
@@ -191,7 +193,11 @@ struct TinyLFU: ~Copyable {
             return .evict(candidate)
         }
         moveToMain(candidate, entries)
-        return mayContinue && !sketch.isEmpty ? .moved : .evict(mainVictim)
+        // Without a sketch, every candidate is admitted, so continuing the search would only drain the window.
+        if sketch.isEmpty || !mayContinue {
+            return .evict(mainVictim)
+        }
+        return .moved
     }
 
     /// Decides whether the main queue's oldest entry gets another chance or is evicted.
@@ -233,10 +239,12 @@ struct TinyLFU: ~Copyable {
         return uses(candidate, entries) > uses(mainVictim, entries)
     }
 
+    /// Estimates an entry's recent uses. They include the hits that have not been added to the sketch yet.
     private func uses(_ handle: UInt32, _ entries: some PolicyEntries) -> Int {
         sketch.frequency(entries.hash(handle)) &+ Int(entries.frequency(handle))
     }
 
+    /// Returns whether an entry fits into the main queue without an eviction.
     private func hasRoom(for handle: UInt32, _ entries: some PolicyEntries) -> Bool {
         main.cost &+ entries.cost(handle) <= capacity &- windowCostMax
     }
