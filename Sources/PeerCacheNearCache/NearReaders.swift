@@ -66,6 +66,7 @@ package struct NearReaders {
         var oldest = epoch.pointee.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         // Thread n uses slot n modulo `slotCount`. Slots beyond the number of threads have never been used, so they are skipped.
+        // Thread numbers start at 1, so the highest one equals the count.
         let usedSlots = min(Self.slotCount, Int(peercache_thread_count()) + 1)
         for number in 0..<usedSlots {
             let readerEpoch = slot(number).pointee.load(ordering: .acquiring)
