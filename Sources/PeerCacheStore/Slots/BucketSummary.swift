@@ -4,8 +4,7 @@ package import PeerCacheCore
 package struct BucketSummary: Hashable, Sendable {
     /// The maximum number of summaries in one request.
     package static let countMax = 512
-    /// The number of 32-bit words in an encoded digest.
-    /// Besides the checksums of the recent time units, they are the newest unit and the checksum of all older entries.
+    /// The number of 32-bit words in an encoded digest: one checksum for each recent time unit, the newest unit, and the older checksum.
     package static let words = BucketDigest.units + 2
 
     package var index: BucketIndex
