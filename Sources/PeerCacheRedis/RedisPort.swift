@@ -240,15 +240,3 @@ public final class RedisPort: Service, Sendable {
         }
     }
 }
-
-/// The handler for connections beyond `connectionsMax`. It sends an error and closes the connection.
-private final class RefusingHandler: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
-
-    func channelActive(context: ChannelHandlerContext) {
-        let channel = context.channel
-        context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: "-ERR max number of clients reached\r\n")))
-            .whenComplete { _ in channel.close(promise: nil) }
-    }
-}

@@ -2,64 +2,6 @@ internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
 
-/// A stored value and its metadata, as the Redis commands see them.
-struct StoredValue: Sendable, Hashable {
-    var value: ByteBuffer
-    /// The remaining TTL, or nil if the value does not expire.
-    var ttl: Duration?
-    /// The stamp of the key's last write.
-    var stamp = Stamp.zero
-    /// Whether `ttl` comes from the database's default rather than from a client.
-    var hasDefaultTTL = false
-}
-
-/// The write that a command applies to a key.
-enum KeyChange: Sendable, Hashable {
-    case keep
-    case remove
-    /// Stores a value. If `ttl` is nil, the database's default TTL applies.
-    case store(ByteBuffer, ttl: Duration?)
-    /// Stores a value that does not expire, even if the database has a default TTL.
-    case persist(ByteBuffer)
-    /// Replaces the value and keeps the current expiry time.
-    case replace(ByteBuffer)
-
-    var value: ByteBuffer? {
-        switch self {
-        case .keep, .remove:
-            nil
-        case .store(let value, _), .persist(let value), .replace(let value):
-            value
-        }
-    }
-}
-
-/// The state of a key at the time it was locked.
-struct LockedEntry: Sendable {
-    var stored: StoredValue?
-    /// A stamp that changes with every write of the key, including a removal.
-    var version = Stamp.zero
-    /// The size of the largest value that the key's owner accepts.
-    var valueBytesMax = Int.max
-}
-
-/// The locks that a command holds on keys of one cache, together with the entries that were read under those locks.
-protocol KeyLocks: Sendable {
-    subscript(key: [UInt8]) -> LockedEntry { get }
-    /// Whether a lock may have been released before its timeout, which can happen when the placement changes.
-    var mayHaveExpiredEarly: Bool { get }
-    /// Writes a key and releases its lock.
-    /// - Parameter isOverwrite: Whether a plain `SET` replaced the value. If so, other regions invalidate the key.
-    /// - Returns: False if the lock was lost, in which case the caller must use ``writeWithoutLock(_:to:)``.
-    func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool
-    /// Writes a key whose lock was lost, and throws if the key has changed since it was locked.
-    func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
-    /// Counts each key as a hit or a miss in the cache's statistics.
-    func countReads()
-    /// Releases all locks except those on the `retained` keys. Each retained key is unlocked later, when it is written.
-    func release(except retained: Set<[UInt8]>)
-}
-
 /// The cache operations on which the Redis commands are built. ``CacheStore`` implements them for a peer, and tests use an in-memory store.
 protocol KeyStore: Sendable {
     /// Whether the cache is known to have a loader.

@@ -1,11 +1,5 @@
 package import NIOCore
 
-/// The protocol version that a client has selected with `HELLO`.
-package enum RespVersion: Int, Sendable {
-    case two = 2
-    case three = 3
-}
-
 /// Encodes replies into a buffer in the client's protocol version.
 package struct ReplyWriter: Sendable {
     /// The maximum size of a header, which consists of a type byte, up to 20 characters for the number, and CRLF.

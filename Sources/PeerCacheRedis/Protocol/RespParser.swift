@@ -1,10 +1,5 @@
 package import NIOCore
 
-/// An error for input that violates the protocol. Nothing after such input can be parsed, so the connection is closed.
-package struct ProtocolError: Error, Hashable {
-    package let reason: String
-}
-
 /// An incremental parser that splits a client's input into commands. A command is either an array of bulk strings or an inline command. The
 /// parser never buffers more than the limits allow. It skips an oversized argument or command, and then reports it.
 package struct RespParser: Sendable {
