@@ -4,16 +4,9 @@ internal import PeerCacheEngine
 ///
 /// Only calls within one peer are compared, because settings differ between peers during a deploy.
 final class FirstSettings: Sendable {
-    private final class Entry: Sendable {
-        let settings: String
-        let hasWarned = Atomic(false)
-
-        init(_ settings: String) {
-            self.settings = settings
-        }
-    }
-
-    private let entries = NamedStates<Entry>()
+    /// The first settings of each name.
+    private let settingsByName = Lock<[String: String]>([:])
+    private let warningLog = LogThrottle<String>()
     private let warning: String
 
     init(warning: String) {
@@ -22,13 +15,16 @@ final class FirstSettings: Sendable {
 
     /// Compares a description of all settings with the first description for this name.
     func check(_ settings: String, name: String, logger: Logger) {
-        let first = entries.state(named: name) { Entry(settings) }
-        guard settings != first.settings else { return }
-        let hasWarned = first.hasWarned.exchange(true, ordering: .relaxed)
-        guard !hasWarned else { return }
+        let first = settingsByName.withLock { settingsByName in
+            let first = settingsByName[name] ?? settings
+            settingsByName[name] = first
+            return first
+        }
+        guard settings != first else { return }
+        guard warningLog.admits(name) else { return }
         logger.warning(
             "\(warning)",
-            metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "first \(first.settings); then \(settings)"]
+            metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "first \(first); then \(settings)"]
         )
     }
 }

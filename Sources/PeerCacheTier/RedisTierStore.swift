@@ -25,15 +25,13 @@ package final class RedisTierStore: TierBackend {
     private static let serverIsFull: Int64 = 2
     /// A connection accepts replies of at least this size, even if values are smaller, because `INFO` needs the room.
     private static let replyLimitMin = 1 << 20
-    private static let warningInterval = TimeSpan.seconds(60)
 
     private let address: RedisAddress
     private let group: any EventLoopGroup
     private let valueBytesMax: Int
     private let logger: Logger
     private let connections = Lock<Connections?>(nil)
-    /// When the last warning about a full server was logged.
-    private let warnedAt = Lock<MonotonicTime?>(nil)
+    private let fullServerLog = LogThrottle<SingleTopic>(interval: .seconds(60))
 
     /// - Parameter valueBytesMax: The maximum size of a stored value. Larger values are treated as missing.
     package init(_ address: RedisAddress, group: any EventLoopGroup, valueBytesMax: Int, logger: Logger) {
@@ -256,15 +254,7 @@ package final class RedisTierStore: TierBackend {
     }
 
     private func warnOfFullServer() {
-        let now = ClusterClock.monotonicNow
-        let shouldWarn = warnedAt.withLock { warnedAt in
-            if let warnedAt, now - warnedAt <= Self.warningInterval {
-                return false
-            }
-            warnedAt = now
-            return true
-        }
-        if shouldWarn {
+        if fullServerLog.admits() {
             logger.warning("Tier server is out of memory; set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
         }
     }

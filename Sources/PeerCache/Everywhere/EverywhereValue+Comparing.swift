@@ -43,7 +43,7 @@ extension EverywhereValue {
         // Older PeerCache versions send no schema fingerprint. `adopt` then assumes that the value may lack some properties.
         let old = state.withLock { adopt(content, stamp, schema: schema, &$0) }
         retire(old)
-        if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
+        if schema != content.schema, problemLog.admits(.differentSchema) {
             cluster.logger.notice(
                 "Received an everywhere value whose type may have other properties; loading it locally",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
@@ -53,8 +53,7 @@ extension EverywhereValue {
     }
 
     private func warnOnceOfOverload(with other: PeerID) {
-        let hasWarned = hasWarnedOfOverload.exchange(true, ordering: .relaxed)
-        guard !hasWarned else { return }
+        guard problemLog.admits(.overloaded) else { return }
         cluster.logger.warning(
             "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
             metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
@@ -70,7 +69,7 @@ extension EverywhereValue {
 
     /// Warns once that another instance uses a different type or codec. Until the deploy ends, old and new instances load separately.
     private func reportIncompatible(with other: PeerID) -> EverywhereMachine.Response {
-        if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
+        if problemLog.admits(.incompatibleType) {
             cluster.logger.warning(
                 "Another peer registered this everywhere value with a different type or codec; each peer loads it separately",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]

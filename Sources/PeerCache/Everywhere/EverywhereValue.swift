@@ -13,6 +13,13 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let schema: UInt64
     }
 
+    /// A reason why another instance's value cannot be used as it is. Each reason is logged once.
+    enum FetchProblem: Sendable {
+        case incompatibleType
+        case differentSchema
+        case overloaded
+    }
+
     struct State: Sendable {
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
@@ -56,9 +63,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     let failure: PeerCacheError?
     let state: Lock<State>
     let changes = ChangeSignal()
-    let hasWarnedOfType = Atomic(false)
-    let hasWarnedOfOverload = Atomic(false)
-    let hasLoggedSchema = Atomic(false)
+    let problemLog = LogThrottle<FetchProblem>()
     let decodeFailureLog = DecodeFailureLog()
     let decodeFailures = Atomic<UInt64>(0)
     private let load: @Sendable () async throws -> Content

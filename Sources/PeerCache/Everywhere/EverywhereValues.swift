@@ -12,12 +12,12 @@ final class EverywhereValues: Plugin {
     private struct State {
         var all: [EverywhereValue] = []
         var byName: [String: (value: EverywhereValue, settings: Settings)] = [:]
-        /// The names whose ignored settings were reported.
-        var reportedNames: Set<String> = []
+
     }
 
     private static let countMax = 1024
     private let state = Lock(State())
+    private let ignoredSettingsLog = LogThrottle<String>()
     private let callers: RemoteCallers
 
     init(callers: RemoteCallers) {
@@ -52,11 +52,9 @@ final class EverywhereValues: Plugin {
 
     /// Warns once per name if a value is already registered with other settings.
     func warnIfIgnored(_ settings: Settings, of name: String, to logger: Logger) {
-        let isDue = state.withLock { state -> Bool in
-            guard let known = state.byName[name], known.settings != settings else { return false }
-            return state.reportedNames.insert(name).inserted
-        }
-        guard isDue else { return }
+        let registered = state.withLock { $0.byName[name]?.settings }
+        guard let registered, registered != settings else { return }
+        guard ignoredSettingsLog.admits(name) else { return }
         logger.warning(
             "Everywhere value is already registered with other settings, which stay in effect; give each value its own name",
             metadata: [LogKey.cache.rawValue: "\(name)"]

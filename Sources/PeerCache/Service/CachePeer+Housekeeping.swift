@@ -51,8 +51,7 @@ extension CachePeer {
         metrics.reporter?.report(statistics)
         for (index, cache) in engine.caches.all.enumerated() {
             let count = cache.statistics.counters.value(.loadsRefused)
-            let now = ClusterClock.monotonicNow
-            let refused = refusedLoads.withLock { $0.record(count, ofCacheAt: index, now: now) }
+            let refused = refusedLoads.withLock { $0.record(count, ofCacheAt: index) }
             guard let refused else { continue }
             logger.warning(
                 "Loads were rejected with .overloaded because of too many running loaders or waiting callers; see `limits.loadsMax`",

@@ -17,8 +17,6 @@ final class ChannelHub: Sendable {
         case missed
     }
 
-    private static let warningInterval = TimeSpan.seconds(60)
-
     /// The state of the messages received from one sender.
     private struct Progress {
         var sequence: UInt64
@@ -60,7 +58,7 @@ final class ChannelHub: Sendable {
     private let cluster: Cluster
     /// The lock is held while messages are queued, so that all connections and mailboxes get them in the order of their numbers.
     private let state: Lock<State>
-    private let warnedAt = Lock<MonotonicTime?>(nil)
+    private let warningLog = LogThrottle<SingleTopic>(interval: .seconds(60))
 
     init(name: String, cluster: Cluster, isClosed: Bool) {
         self.name = name
@@ -226,16 +224,7 @@ final class ChannelHub: Sendable {
 
     /// Logs a warning, at most once per minute, because clients may be able to cause one for every message.
     func warn(_ message: Logger.Message, reason: String) {
-        let now = ClusterClock.monotonicNow
-        let isDue = warnedAt.withLock { warnedAt in
-            if let warnedAt, now - warnedAt < Self.warningInterval {
-                return false
-            }
-            warnedAt = now
-            return true
-        }
-        if isDue {
-            cluster.logger.warning(message, metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "\(reason)"])
-        }
+        guard warningLog.admits() else { return }
+        cluster.logger.warning(message, metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "\(reason)"])
     }
 }

@@ -25,7 +25,6 @@ final class LocalCounts: Sendable {
     private static let recheckAfterKeys: UInt64 = 500
     /// How long to count locally after a failure, before one request tries the owner again.
     private static let retryDelay = TimeSpan.seconds(1)
-    private static let warningInterval = TimeSpan.seconds(60)
 
     private struct Entry {
         let window: RateWindow
@@ -43,7 +42,6 @@ final class LocalCounts: Sendable {
         /// The monotonic time at which to try each failed owner again. The entries apply only to `placement`.
         var retryAt: [PeerID: MonotonicTime] = [:]
         var placement: UInt64 = 0
-        var warnedAt: MonotonicTime?
 
         func entry(_ id: UInt64) -> Entry? {
             recent[id] ?? older[id]
@@ -67,6 +65,8 @@ final class LocalCounts: Sendable {
     }
 
     let counters = StripedCounters<Counter>()
+    /// Limits the warnings about unreachable owners.
+    let failureLog = LogThrottle<SingleTopic>(interval: .seconds(60))
     private let state = Lock(State())
 
     var keyCount: Int { state.withLock { $0.recent.count + $0.older.count } }
@@ -133,20 +133,15 @@ final class LocalCounts: Sendable {
         }
     }
 
-    /// Records that an owner did not answer. Returns whether to log a warning, which happens at most once per minute.
-    func recordFailure(of owner: PeerID, placement: UInt64) -> Bool {
+    /// Records that an owner did not answer, so that requests are counted locally for a while.
+    func recordFailure(of owner: PeerID, placement: UInt64) {
         let now = ClusterClock.monotonicNow
-        return state.withLock { state in
+        state.withLock { state in
             if state.placement != placement {
                 state.retryAt = [:]
                 state.placement = placement
             }
             state.retryAt[owner] = now + Self.retryDelay
-            if let warnedAt = state.warnedAt, now - warnedAt < Self.warningInterval {
-                return false
-            }
-            state.warnedAt = now
-            return true
         }
     }
 }

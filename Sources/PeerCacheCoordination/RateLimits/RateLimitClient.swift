@@ -50,8 +50,8 @@ struct RateLimitClient: Sendable {
     }
 
     private func recordFailure(_ error: any Error, of owner: PeerID, placement: UInt64) {
-        let shouldWarn = local.recordFailure(of: owner, placement: placement)
-        guard shouldWarn else { return }
+        local.recordFailure(of: owner, placement: placement)
+        guard local.failureLog.admits() else { return }
         cluster.logger.warning(
             "Rate limiter cannot reach a key's owner; counting locally until the owner responds",
             metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"]
