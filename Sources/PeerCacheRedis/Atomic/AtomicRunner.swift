@@ -203,7 +203,8 @@ struct AtomicRunner {
         let ordered = Array(keys.subtracting(strict)) + Array(strict)
         let lockedError = await forEach(ordered) { key in
             let isOverwrite = space.states[key]?.isOverwritten == true
-            let isWritten = try await locks[key.database]?.writeIfLocked(space.change(of: key), to: key.bytes, isOverwrite: isOverwrite)
+            let change = space.change(of: key)
+            let isWritten = try await locks[key.database]?.writeIfLocked(change, to: key.bytes, isOverwrite: isOverwrite)
             if isWritten == false {
                 lost.withLock { $0.append(key) }
             }
@@ -256,6 +257,7 @@ struct AtomicRunner {
         }
 
         for key in keys {
+            // Read through a change that keeps the value, because `get` would run the loader.
             let stored = try await server.store(key.database).change(key.bytes) { (.keep, $0) }
             try record(stored, of: key)
         }
@@ -269,6 +271,7 @@ struct AtomicRunner {
             }
             do {
                 try await server.store(key.database).changeOrRemove(key.bytes) { stored in
+                    // The key was written after it was read. Run the body again, and revisit all keys that are not written yet.
                     if stored?.stamp != states[key]?.stamp {
                         try record(stored, of: key)
                         outcome = try evaluate(states)

@@ -13,7 +13,7 @@ struct Transaction: Sendable {
     private static let bytesMax = 32 << 20
     /// The total time limit for a transaction's scripts. If they exceed it, the transaction aborts before its next script starts.
     private static let scriptTimeMax = TimeSpan.seconds(1)
-    private static let preloadCount = 64
+    private static let preloadBatchSize = 64
 
     /// The state of the session before `MULTI`.
     let checkpoint: Session.Checkpoint
@@ -157,8 +157,8 @@ struct Transaction: Sendable {
         let written = steps.filter { !$0.operation.isRead }.map(\.key)
         let read = Set(steps.map(\.key)).subtracting(written).filter { $0.bytes.count <= server.limits.keyBytesMax }
         for (database, keys) in Dictionary(grouping: read, by: \.database) {
-            for start in stride(from: 0, to: keys.count, by: Self.preloadCount) {
-                let batch = keys[start...].prefix(Self.preloadCount)
+            for start in stride(from: 0, to: keys.count, by: Self.preloadBatchSize) {
+                let batch = keys[start...].prefix(Self.preloadBatchSize)
                 _ = try? await server.store(database).getMany(batch.map(\.bytes))
             }
         }

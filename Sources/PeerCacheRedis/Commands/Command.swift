@@ -19,7 +19,7 @@ final class Command: Sendable {
         case readonly
         case fast
         case allowedBeforeAuth = "no_auth"
-        case isForbiddenInMulti = "no_multi"
+        case forbiddenInMulti = "no_multi"
     }
 
     /// The number of arguments that a command takes, including its name.
@@ -33,6 +33,16 @@ final class Command: Sendable {
                 argumentCount == count
             case .atLeast(let count):
                 argumentCount >= count
+            }
+        }
+
+        /// The arity as `COMMAND` reports it. A negative number -n means at least n arguments.
+        var signedCount: Int {
+            switch self {
+            case .exactly(let count):
+                count
+            case .atLeast(let count):
+                -count
             }
         }
     }
@@ -78,7 +88,7 @@ final class Command: Sendable {
     /// The command name in uppercase.
     let name: String
     let nameBytes: [UInt8]
-    let argumentCount: Arity
+    let arity: Arity
     let group: Group
     let flags: [Flag]
     let keys: Keys
@@ -99,7 +109,7 @@ final class Command: Sendable {
         _ action: Action
     ) {
         self.name = name
-        argumentCount = arity
+        self.arity = arity
         self.group = group
         self.flags = flags
         self.keys = keys
@@ -109,15 +119,6 @@ final class Command: Sendable {
         nameBytes = Array(name.utf8)
     }
 
-    /// The number of arguments as `COMMAND` reports it. A negative arity of -n means at least n arguments.
-    var arity: Int {
-        switch argumentCount {
-        case .exactly(let count):
-            count
-        case .atLeast(let count):
-            -count
-        }
-    }
 }
 
 extension Command {

@@ -10,7 +10,7 @@ extension Command {
             "HELLO",
             arity: .atLeast(1),
             .connection,
-            [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
+            [.fast, .allowedBeforeAuth, .forbiddenInMulti],
             "Selects protocol version 2 or 3. Supports AUTH and SETNAME.",
             .session(hello)
         ),
@@ -18,7 +18,7 @@ extension Command {
             "AUTH",
             arity: .atLeast(2),
             .connection,
-            [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
+            [.fast, .allowedBeforeAuth, .forbiddenInMulti],
             "Authenticates the connection.",
             .session(auth)
         ),

@@ -82,7 +82,7 @@ extension Command {
     ]
 
     /// Infers the collection type from the first letter of the command name, because sets and sorted sets reuse the hash commands.
-    private static func kind(_ arguments: Arguments) -> CollectionType {
+    private static func collectionType(of arguments: Arguments) -> CollectionType {
         switch arguments.withBytes(0, { ASCII.uppercased($0[0]) }) {
         case UInt8(ascii: "S"):
             .set
@@ -94,7 +94,7 @@ extension Command {
     }
 
     static func read(_ arguments: Arguments, _ body: @escaping @Sendable (HashValue) -> Reply) -> KeyPlan {
-        let kind = kind(arguments)
+        let kind = collectionType(of: arguments)
         return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
             let hash = try HashValue(state.value, kind)
             return body(hash)
@@ -146,14 +146,14 @@ extension Command {
 
     static func hscan(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let options = try ScanOptions(arguments, scanning: .fields)
-        let hasValues = options.wantsValues && kind(arguments) != .set
+        let hasValues = options.wantsValues && collectionType(of: arguments) != .set
         return read(arguments) { hash in
-            var steps = Glob.stepsMax
+            var stepsLeft = Glob.stepsMax
             var fields = hash.fields
             if let glob = options.glob {
-                fields = fields.filter { glob.matches(Array($0.name.readableBytesView), &steps) }
+                fields = fields.filter { glob.matches(Array($0.name.readableBytesView), &stepsLeft) }
             }
-            if steps < 0 {
+            if stepsLeft < 0 {
                 return .error("ERR the pattern needs more than \(Glob.stepsMax) comparisons. Use a shorter one")
             }
 
@@ -255,7 +255,7 @@ extension Command {
     }
 
     static func change(_ arguments: Arguments, _ body: @escaping @Sendable (inout HashValue) throws(CommandError) -> Reply) -> KeyPlan {
-        let kind = kind(arguments)
+        let kind = collectionType(of: arguments)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
             var hash = try HashValue(state.value, kind)
             let reply = try body(&hash)

@@ -57,7 +57,7 @@ extension Command {
             "BLPOP",
             arity: .atLeast(3),
             .list,
-            [.write, .isForbiddenInMulti],
+            [.write, .forbiddenInMulti],
             keys: .allButLast,
             "Pops from the first non-empty list, blocking up to a timeout in seconds. 0 blocks indefinitely.",
             .work(blpop)
@@ -185,6 +185,7 @@ extension Command {
 
     /// The maximum number of keys in one `BLPOP`. The limit exists because every key is polled ten times per second.
     private static let blockingKeysMax = 64
+    /// The exclusive upper bound for the timeout, which keeps its value in nanoseconds from overflowing.
     private static let blockingSecondsEnd = 1e9
     /// The pause between two polls doubles from the first value up to the second.
     private static let firstPollInterval = TimeSpan.milliseconds(5)
@@ -221,7 +222,8 @@ extension Command {
         }
 
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
-        let deadline = seconds == 0 ? MonotonicTime.distantFuture : ClusterClock.monotonicNow + .nanoseconds(Int64(seconds * 1e9))
+        let timeout = TimeSpan.nanoseconds(Int64(seconds * 1e9))
+        let deadline = seconds == 0 ? MonotonicTime.distantFuture : ClusterClock.monotonicNow + timeout
         // As in Redis, the client's later commands wait for this one, regardless of their keys.
         return .task(.all) { await poll(command, until: deadline, sessionID: id, server) }
     }

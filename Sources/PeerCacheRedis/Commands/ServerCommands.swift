@@ -132,7 +132,7 @@ extension Command {
         guard let command = CommandTable.all.find(arguments.text(start)) else {
             throw CommandError("ERR Invalid command specified")
         }
-        guard command.argumentCount.accepts(count) else {
+        guard command.arity.accepts(count) else {
             throw CommandError("ERR Invalid number of arguments specified for command")
         }
 
@@ -150,7 +150,7 @@ extension Command {
     private var infoReply: Reply {
         .list([
             .string(name.lowercased()),
-            .integer(Int64(arity)),
+            .integer(Int64(arity.signedCount)),
             .list(flags.map { .status($0.rawValue) }),
             .integer(Int64(keys.first)),
             .integer(Int64(keys.last)),

@@ -173,7 +173,7 @@ extension Command {
         let range = try SortedRange(arguments)
         return read(arguments) { set in
             let members = range.members(of: set)
-            guard range.hasScores else {
+            guard range.includesScores else {
                 return .list(members.map { .bytes($0.name) })
             }
             return .pairs(members.flatMap { [.bytes($0.name), .decimal(String(buffer: $0.value))] })

@@ -29,9 +29,10 @@ struct SortedRange: Sendable {
     /// The score bounds, or nil if the range is by rank.
     private var scores: (low: Bound, high: Bound)?
     private var ranks: IndexRange?
+    /// The arguments of `LIMIT`. As in Redis, a negative offset selects nothing, and a negative count sets no limit.
     private var offset = 0
     private var count = Int.max
-    private(set) var hasScores = false
+    private(set) var includesScores = false
 
     init(_ arguments: Arguments) throws(CommandError) {
         let name = arguments.text(0).uppercased()
@@ -40,7 +41,7 @@ struct SortedRange: Sendable {
         var index = 4
         while index < arguments.count {
             if arguments.has("WITHSCORES", at: index) {
-                hasScores = true
+                includesScores = true
             } else if arguments.has("LIMIT", at: index), index + 2 < arguments.count {
                 guard let offset = arguments.integer(index + 1), let count = arguments.integer(index + 2) else { throw .notInteger }
                 self.offset = offset < 0 ? .max : Int(offset)

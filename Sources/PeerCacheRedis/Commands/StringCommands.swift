@@ -239,7 +239,7 @@ extension Command {
     }
 
     private static func setnx(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan(arguments.array(1), .storeIfAbsent(arguments.buffer(2), ttl: nil, isNew: .integer(1), else: .integer(0)))
+        KeyPlan(arguments.array(1), .storeIfAbsent(arguments.buffer(2), ttl: nil, replyIfStored: .integer(1), replyIfPresent: .integer(0)))
     }
 
     private static func getset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -359,13 +359,13 @@ extension Command {
 }
 
 extension KeyOperation {
-    static func storeIfAbsent(_ value: ByteBuffer, ttl: Duration?, isNew: Reply, else old: Reply) -> KeyOperation {
+    static func storeIfAbsent(_ value: ByteBuffer, ttl: Duration?, replyIfStored: Reply, replyIfPresent: Reply) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
             if state.exists {
-                return old
+                return replyIfPresent
             }
             state.store(value, ttl: ttl)
-            return isNew
+            return replyIfStored
         }
     }
 

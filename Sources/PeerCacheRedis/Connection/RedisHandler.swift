@@ -10,9 +10,12 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// The upper bound for `window`, the number of commands that a client may have in flight. Large replies shrink `window`.
     private static let inFlightMax = 128
+    /// A reply above this size halves `window`, and any other reply widens it by one.
     private static let largeReplyBytes = 64 << 10
-    /// No new command starts while the client's commands in flight total this many bytes. The same limit applies to its queued replies.
-    private static let bytesMax = 1 << 20
+    /// No new command starts while the client's commands in flight total this many bytes.
+    private static let inFlightBytesMax = 1 << 20
+    /// No new command starts while the client's queued replies total this many bytes.
+    private static let queuedReplyBytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
     private static let flushThreshold = 64 << 10
     /// The capacity of the largest output buffer that a connection keeps for reuse.
@@ -40,6 +43,7 @@ final class RedisHandler: ChannelInboundHandler {
     private var batches: [CommandBatch] = []
     /// This connection's share of ``RedisServer/inputBytes``.
     private var countedBytes = 0
+    /// The total size of the commands that are running in tasks or waiting in `batches`.
     private var inFlightBytes = 0
     /// The current limit on commands in flight. It starts low because the size of a reply is unknown until the reply arrives.
     private var window = 4
@@ -50,7 +54,8 @@ final class RedisHandler: ChannelInboundHandler {
     private var isClosed = false
     private var isProcessing = false
     private var needsAnotherPass = false
-    private var timeout: Scheduled<Void>?
+    /// The timer that closes the connection after `writeTimeout` or `closeTimeout`. Only one of the two runs at a time.
+    private var closeTimer: Scheduled<Void>?
 
     init(server: RedisServer, tasks: TaskOwner, session: Session) {
         self.server = server
@@ -69,19 +74,21 @@ final class RedisHandler: ChannelInboundHandler {
         if input.readableBytes == 0 {
             input = bytes
         } else {
+            // Compact only if that frees more bytes than it moves.
             if input.readerIndex > input.readableBytes {
                 input.discardReadBytes()
             }
             input.writeBuffer(&bytes)
         }
+        // Drop this reference, so that changing `input` does not copy its storage.
         bytes = ByteBuffer()
         processPending(context)
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         isWritable = context.channel.isWritable
-        timeout?.cancel()
-        timeout = nil
+        closeTimer?.cancel()
+        closeTimer = nil
         if isWritable {
             processPending(context)
         } else {
@@ -94,7 +101,7 @@ final class RedisHandler: ChannelInboundHandler {
     private func scheduleWriteTimeout(_ context: ChannelHandlerContext) {
         let unsent = Self.unsentBytes(context)
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-        timeout = context.eventLoop.scheduleTask(in: Self.writeTimeout) {
+        closeTimer = context.eventLoop.scheduleTask(in: Self.writeTimeout) {
             let (handler, context) = bound.value
             if Self.unsentBytes(context) < unsent {
                 handler.scheduleWriteTimeout(context)
@@ -113,7 +120,7 @@ final class RedisHandler: ChannelInboundHandler {
         isDraining = true
         isClosed = true
         blocked = nil
-        timeout?.cancel()
+        closeTimer?.cancel()
         input = ByteBuffer()
         updateInputBytes(0)
         context.fireChannelInactive()
@@ -135,7 +142,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     private var canStartCommand: Bool {
         guard isWritable, blocked == nil, rollback == nil else { return false }
-        return queue.count < window && queue.waitingBytes < Self.bytesMax && inFlightBytes < Self.bytesMax
+        return queue.count < window && queue.waitingBytes < Self.queuedReplyBytesMax && inFlightBytes < Self.inFlightBytesMax
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
@@ -285,7 +292,7 @@ final class RedisHandler: ChannelInboundHandler {
         let byteCount = parser.command.bytes.readableBytes
         inFlightBytes += byteCount
         let number = queue.start(access, session.version)
-        start([number], byteCount, context) { [await body()] }
+        startTask(answering: [number], byteCount: byteCount, context) { [await body()] }
     }
 
     private func addToBatch(_ step: KeyStep, kind: CommandBatch.Kind, database: Int, access: ReplyQueue.Access) {
@@ -306,16 +313,16 @@ final class RedisHandler: ChannelInboundHandler {
         // Loop until no batch is left. A batch that fails to start can unblock a waiting command, and that command may open a new batch.
         while let batch = batches.popLast() {
             let runner = server.runner(batch.database)
-            start(batch.sequenceNumbers, batch.byteCount, context) { await runner.run(batch) }
+            startTask(answering: batch.sequenceNumbers, byteCount: batch.byteCount, context) { await runner.run(batch) }
         }
     }
 
     /// Runs `body` in a task and queues its replies.
     /// - Parameter numbers: The sequence numbers of the commands that `body` answers, in order.
     /// - Parameter byteCount: The size of those commands, as added to ``inFlightBytes``.
-    private func start(
-        _ numbers: [Int],
-        _ byteCount: Int,
+    private func startTask(
+        answering numbers: [Int],
+        byteCount: Int,
         _ context: ChannelHandlerContext,
         _ body: @escaping @Sendable () async -> [Reply]
     ) {
@@ -325,7 +332,7 @@ final class RedisHandler: ChannelInboundHandler {
             let replies = await body()
             loop.execute {
                 let (handler, context) = bound.value
-                handler.finish(numbers, replies, byteCount, context)
+                handler.finish(numbers, with: replies, byteCount: byteCount, context)
                 if !handler.isClosed {
                     handler.processPending(context)
                 }
@@ -333,13 +340,14 @@ final class RedisHandler: ChannelInboundHandler {
         }
         guard taskID == nil else { return }
         let refusal = Reply.error("TRYAGAIN the server is overloaded or stopping")
-        finish(numbers, numbers.map { _ in refusal }, byteCount, context)
+        finish(numbers, with: numbers.map { _ in refusal }, byteCount: byteCount, context)
     }
 
-    private func finish(_ numbers: [Int], _ replies: [Reply], _ byteCount: Int, _ context: ChannelHandlerContext) {
+    /// Queues the replies of a task, and starts the blocked command if it no longer conflicts.
+    private func finish(_ numbers: [Int], with replies: [Reply], byteCount: Int, _ context: ChannelHandlerContext) {
         inFlightBytes -= byteCount
-        let checkpoint = rollback.take()
-        if let checkpoint, replies[0].isError || replies[0] == .nullList {
+        // If `rollback` is set, the only reply is that of `EXEC`. A null list means that a watched key has changed.
+        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .nullList {
             session.restore(checkpoint, server)
         }
 
@@ -394,8 +402,9 @@ final class RedisHandler: ChannelInboundHandler {
     private func close(_ context: ChannelHandlerContext) {
         isClosed = true
         let channel = context.channel
-        timeout?.cancel()
-        timeout = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }
+        closeTimer?.cancel()
+        closeTimer = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }
+        // Writes complete in order, so this empty write completes once all replies have been sent.
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
     }
 

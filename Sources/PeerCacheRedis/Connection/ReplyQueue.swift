@@ -27,19 +27,21 @@ struct ReplyQueue {
 
     private var entries = CircularBuffer<Entry>()
     /// The sequence number of the first entry.
-    private var first = 0
+    private var firstNumber = 0
     /// The use of each key by the commands in flight, by key hash.
     private var inFlightByKey: [Int: KeyUse] = [:]
-    private var running = 0
-    private var runningAllKeys = 0
+    private var inFlightCount = 0
+    /// The number of commands in flight whose access covers all keys.
+    private var allKeysInFlightCount = 0
     /// The total size of the completed replies that are still queued.
     private(set) var waitingBytes = 0
 
     var isEmpty: Bool { entries.isEmpty }
     var count: Int { entries.count }
 
+    /// Returns whether a command conflicts with none of the commands in flight.
     func mayStart(_ access: Access) -> Bool {
-        if running == 0 {
+        if inFlightCount == 0 {
             return true
         }
         if access.coversAllKeys {
@@ -48,7 +50,7 @@ struct ReplyQueue {
         if access.keys.isEmpty {
             return true
         }
-        guard runningAllKeys == 0 else { return false }
+        guard allKeysInFlightCount == 0 else { return false }
 
         return access.keys.allSatisfy { key in
             switch inFlightByKey[key] {
@@ -69,25 +71,27 @@ struct ReplyQueue {
 
     /// Registers a command as in flight and returns the sequence number to pass to `finish`.
     mutating func start(_ access: Access, _ version: RespVersion) -> Int {
-        running += 1
+        inFlightCount += 1
         if access.coversAllKeys {
-            runningAllKeys += 1
+            allKeysInFlightCount += 1
         }
         for key in access.keys {
             inFlightByKey[key] = access.isWrite ? .writing : .reading(count: readerCount(of: key) + 1)
         }
         entries.append(Entry(access: access, version: version))
-        return first + entries.count - 1
+        return firstNumber + entries.count - 1
     }
 
+    /// Stores the reply of a command in flight, and ends its use of its keys.
     mutating func finish(_ number: Int, _ reply: Reply) {
-        guard first..<first + entries.count ~= number else { return }
-        let index = entries.index(entries.startIndex, offsetBy: number - first)
+        let offset = number - firstNumber
+        guard 0..<entries.count ~= offset else { return }
+        let index = entries.index(entries.startIndex, offsetBy: offset)
         guard entries[index].reply == nil else { return }
         let access = entries[index].access
-        running -= 1
+        inFlightCount -= 1
         if access.coversAllKeys {
-            runningAllKeys -= 1
+            allKeysInFlightCount -= 1
         }
         for key in access.keys {
             let readersLeft = access.isWrite ? 0 : readerCount(of: key) - 1
@@ -107,7 +111,7 @@ struct ReplyQueue {
     /// Removes and returns the next reply in order. Returns nil if the queue is empty or the oldest command has not finished.
     mutating func next() -> (Reply, RespVersion)? {
         guard let reply = entries.first?.reply else { return nil }
-        first += 1
+        firstNumber += 1
         waitingBytes -= reply.byteCount
         let entry = entries.removeFirst()
         return (reply, entry.version)

@@ -58,7 +58,7 @@ extension Session {
         guard isAuthenticated || command.flags.contains(.allowedBeforeAuth) else {
             return refuse(.notAuthenticated)
         }
-        guard command.argumentCount.accepts(arguments.count) else {
+        guard command.arity.accepts(arguments.count) else {
             return refuse(.wrongCount(command.name))
         }
         if let work = rejectOversizedArgument(arguments, command, server) {
@@ -122,7 +122,7 @@ extension Session {
     }
 
     private mutating func enqueue(_ command: Command, _ arguments: Arguments, _ server: RedisServer) -> Work {
-        if command.flags.contains(.isForbiddenInMulti) {
+        if command.flags.contains(.forbiddenInMulti) {
             return refuse(CommandError("ERR Command not allowed inside a transaction"))
         }
         if command.name == "WATCH" {

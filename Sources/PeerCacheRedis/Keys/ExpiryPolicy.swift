@@ -92,8 +92,11 @@ struct ExpiryPolicy: Sendable {
         }
     }
 
+    /// Returns whether ``value(_:readAt:)`` could mistake this lifetime for the default one. The range here is wider than the one there.
     private func resemblesDefault(_ lifetime: Duration) -> Bool {
         guard let defaultTTL else { return false }
-        return lifetime > defaultTTL + Self.tick && lifetime <= defaultTTL + defaultPadding + Self.delayMax * 2
+        let shortest = defaultTTL + Self.tick
+        let longest = defaultTTL + defaultPadding + Self.delayMax * 2
+        return lifetime > shortest && lifetime <= longest
     }
 }

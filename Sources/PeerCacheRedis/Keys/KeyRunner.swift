@@ -142,7 +142,7 @@ struct KeyRunner: Sendable {
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNow
-        let unansweredReads = store.failedReads
+        let failedReadsBefore = store.failedReads
         let replies: [Reply]
         if skipsUnlockedRead {
             replies = [Reply](repeating: .null, count: plan.steps.count)
@@ -153,31 +153,16 @@ struct KeyRunner: Sendable {
 
         // The lock timeout normally starts now. However, an owner that did not answer the read will probably not answer the lock request
         // either. In that case, count the time spent on the read towards the timeout.
-        let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNow : start
+        let lockStart = store.failedReads == failedReadsBefore ? ClusterClock.monotonicNow : start
         guard !reply.isError else { return reply }
         if await store.areUnchanged(keys(of: plan), since: progress.startStamp) {
             return reply
         }
 
         do {
-            let keys = Array(Set(keys(of: plan)))
-            let deadline = limits.lockDeadline(keyCount: keys.count, since: lockStart)
-            let locks = try await LockedKeys.retrying {
-                try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
-            }
-            guard let locks else { return reply }
-            locks.release(except: [])
-            if skipsUnlockedRead {
-                locks.countReads()
-            }
-
-            let lockedReplies = zip(plan.steps, replies).map { step, unlockedReply in
-                var state = state(locks[step.key].stored)
-                // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
-                if !state.exists, !skipsUnlockedRead, store.hasLoader {
-                    return unlockedReply
-                }
-                return step.operation.run(&state)
+            guard let lockedReplies = try await readLocked(plan, since: lockStart, unlockedReplies: skipsUnlockedRead ? nil : replies)
+            else {
+                return reply
             }
             return plan.combine(lockedReplies)
         } catch {
@@ -186,6 +171,31 @@ struct KeyRunner: Sendable {
             }
             let misses = plan.steps.map { self.reply(to: $0, value: nil) }
             return plan.combine(misses)
+        }
+    }
+
+    /// Reads a plan's keys under locks. Returns nil if an owner does not support locks.
+    /// - Parameter unlockedReplies: The replies of the first read, or nil if that read was skipped.
+    private func readLocked(_ plan: KeyPlan, since start: MonotonicTime, unlockedReplies: [Reply]?) async throws -> [Reply]? {
+        let keys = Array(Set(keys(of: plan)))
+        let deadline = limits.lockDeadline(keyCount: keys.count, since: start)
+        let locks = try await LockedKeys.retrying {
+            try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
+        }
+        guard let locks else { return nil }
+        // Locking has already read the values, so the locks are no longer needed.
+        locks.release(except: [])
+        if unlockedReplies == nil {
+            locks.countReads()
+        }
+
+        return plan.steps.enumerated().map { index, step in
+            var state = state(locks[step.key].stored)
+            // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
+            if let unlockedReplies, !state.exists, store.hasLoader {
+                return unlockedReplies[index]
+            }
+            return step.operation.run(&state)
         }
     }
 
@@ -268,6 +278,7 @@ struct KeyRunner: Sendable {
         return zip(steps, values).map { reply(to: $0, value: $1).limited }
     }
 
+    /// Runs the steps concurrently, each as a command of its own.
     private func runEach(_ steps: [KeyStep]) async -> [Reply] {
         await withTaskGroup(of: (Int, Reply?).self) { tasks in
             for (index, step) in steps.enumerated() {
@@ -281,13 +292,14 @@ struct KeyRunner: Sendable {
         }
     }
 
+    /// Reads the keys of the pending steps in batches, and stops with an error once the values exceed the limit for a reply.
     private func read(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
         var rest = pending[...]
-        var count = Self.initialReadBatchSize
+        var batchSize = Self.initialReadBatchSize
         var bytes = 0
         while !rest.isEmpty {
-            let batch = rest.prefix(count)
-            rest = rest.dropFirst(count)
+            let batch = rest.prefix(batchSize)
+            rest = rest.dropFirst(batchSize)
             var values = [ByteBuffer?](repeating: nil, count: batch.count)
             var failure: Reply?
             do {
@@ -310,7 +322,7 @@ struct KeyRunner: Sendable {
             let averageBytes = bytes / max(1, pending.count - rest.count)
             let batchBytes = limits.replyBytesMax / Self.readBatchesPerReply
             let fittingCount = batchBytes / max(1, averageBytes)
-            count = min(Self.readBatchSizeMax, max(Self.readBatchSizeMin, fittingCount))
+            batchSize = min(Self.readBatchSizeMax, max(Self.readBatchSizeMin, fittingCount))
         }
     }
 
@@ -329,6 +341,7 @@ struct KeyRunner: Sendable {
         return groups
     }
 
+    /// Runs the pending steps as one change per key, with limited concurrency.
     private func change(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
         let groups = Self.groupByKey(pending, of: steps)
         let totalBytes = ReplyBytes()

@@ -45,6 +45,7 @@ protocol KeyStore: Sendable {
     ) async throws -> (any KeyLocks)?
     /// Runs the reads of one command with a shared deadline. If the cache has a loader, there is no deadline.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
+    /// The cluster's current time, for use with ``areUnchanged(_:since:)``.
     var now: Stamp { get }
     /// Returns true if none of the keys was written after `stamp`. Values that were read after `stamp` then form a consistent snapshot.
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool

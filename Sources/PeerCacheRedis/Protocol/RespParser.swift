@@ -29,7 +29,9 @@ package struct RespParser: Sendable {
         case start
         /// The parser expects the length prefix of an argument.
         case length
+        /// The parser expects the bytes of an argument, followed by CRLF.
         case argument(count: Int)
+        /// The parser is discarding an argument. `left` bytes of it, including CRLF, have yet to be skipped.
         case skipped(left: Int)
     }
 
@@ -42,6 +44,7 @@ package struct RespParser: Sendable {
 
     /// The size of the largest bulk string that a client may send. Redis has the same limit.
     static let bulkBytesMax = 512 << 20
+    /// The maximum length of an inline command.
     static let lineBytesMax = 64 << 10
     /// The maximum length of a header, which consists of `*` or `$`, a number and CRLF.
     private static let headerBytesMax = 32
@@ -214,8 +217,10 @@ package struct RespParser: Sendable {
             // Leave the skipped bytes in the buffer, unused. They never amount to more than one read from the socket.
             position += min(left, arrived)
         } else {
+            // All bytes after `position` belong to the discarded argument. Cut them off, but keep the earlier arguments.
             input.moveWriterIndex(to: input.readerIndex + position)
         }
+        // If the whole command is discarded, nothing that has been parsed so far is needed.
         if command.discardReason != nil {
             input.moveReaderIndex(forwardBy: position)
             position = 0

@@ -177,7 +177,7 @@ struct KnownScript: Sendable {
         guard duration > .zero else {
             throw CommandError("ERR invalid expire time in 'setex' command")
         }
-        return .storeIfAbsent(arguments[0], ttl: duration, isNew: .ok, else: .null)
+        return .storeIfAbsent(arguments[0], ttl: duration, replyIfStored: .ok, replyIfPresent: .null)
     }
 
     private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {

@@ -81,7 +81,7 @@ struct ScriptRun: Sendable {
             guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
                 throw UnsupportedCommands.error(for: arguments)
             }
-            guard command.argumentCount.accepts(arguments.count) else {
+            guard command.arity.accepts(arguments.count) else {
                 throw CommandError("ERR Wrong number of args calling Redis command from script")
             }
             if isReadOnly, command.flags.contains(.write) {

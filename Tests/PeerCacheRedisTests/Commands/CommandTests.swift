@@ -304,7 +304,7 @@ import PeerCacheTestTraits
         #expect(commands.count < 200)
         for command in commands {
             #expect(CommandTable.all.find(command.name.lowercased())?.name == command.name)
-            #expect(command.arity != 0)
+            #expect(command.arity.signedCount != 0)
             #expect(!command.summary.isEmpty)
             #expect(command.keys.step == 0 || command.keys.first == 1)
             #expect(!UnsupportedCommands.all.contains { $0.value.contains(command.name) })
