@@ -19,6 +19,7 @@ final class ChannelHub: Sendable {
 
     /// The state of the messages received from one sender.
     private struct Progress {
+        /// The highest sequence number that has arrived.
         var sequence: UInt64
         /// Whether the sender published before its first packet arrived here, and no loss has been reported for those messages. Usually
         /// they were published before this channel was created, so they had no subscriber.
@@ -122,10 +123,8 @@ final class ChannelHub: Sendable {
                 return false
             }
 
-            var packet = ChannelPacket(kind: .lostMessage, sequence: state.sequence + 1)
-            if let payload {
-                packet = ChannelPacket(kind: .message, sequence: packet.sequence, payload: payload[...])
-            }
+            let kind: ChannelPacket.Kind = payload == nil ? .lostMessage : .message
+            let packet = ChannelPacket(kind: kind, sequence: state.sequence + 1, payload: ArraySlice(payload ?? []))
             let message = packet.message(channel: name, topic: topic)
 
             // Skip congested connections, because a flood of messages must not make cache requests fail.
@@ -138,6 +137,7 @@ final class ChannelHub: Sendable {
                 }
             }
 
+            // Advance the sequence only now, because `reportGap` must compare with the number of the previous message.
             state.sequence = packet.sequence
             state.deliver(packet.event, to: topic)
             return true

@@ -8,7 +8,7 @@ final class ChannelPlugin: Plugin, MetricSource {
 
     private struct State {
         /// The open connections on which a peer has said goodbye. No message is lost when they close.
-        var finished: Set<ObjectIdentifier> = []
+        var finishedConnections: Set<ObjectIdentifier> = []
         var checkedAt = MonotonicTime.zero
         var deadSenders = DeadSenderNotices()
         var isClosed = false
@@ -41,7 +41,7 @@ final class ChannelPlugin: Plugin, MetricSource {
             return true
         }
         if packet.kind == .goodbye {
-            state.withLock { _ = $0.finished.insert(ObjectIdentifier(connection)) }
+            state.withLock { _ = $0.finishedConnections.insert(ObjectIdentifier(connection)) }
         } else {
             hub?.receive(packet, topic: Array(message.key), from: connection.peer)
         }
@@ -63,7 +63,7 @@ final class ChannelPlugin: Plugin, MetricSource {
         case .connectionOpened(let connection) where connection.role == .peer:
             reportGaps(to: connection)
         case .connectionClosed(let connection) where connection.role == .peer:
-            let isFinished = state.withLock { $0.finished.remove(ObjectIdentifier(connection)) != nil }
+            let isFinished = state.withLock { $0.finishedConnections.remove(ObjectIdentifier(connection)) != nil }
             if !isFinished, !connection.closedGracefully {
                 for hub in hubs.all {
                     hub.connectionFailed(to: connection.peer)

@@ -139,6 +139,7 @@ public struct Singleton: Service, Sendable {
             let requestedAt = ClusterClock.continuousNow
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
+                // Both calls update the watcher, so neither may be skipped.
                 let isFree = watcher.mayAcquire(record, in: cluster)
                 let hasWaited = watcher.hasWaitedForSurvivor(in: cluster)
                 guard hasWaited, isFree else {
@@ -152,6 +153,7 @@ public struct Singleton: Service, Sendable {
         } catch {
             watcher.restartWaitForSurvivor()
             log(.debug, "Cannot acquire the singleton's lease; retrying", error)
+            // The record may have been stored despite the error. Release it, so that other instances need not wait for it to expire.
             if mayHaveWritten {
                 await release(as: watcher.claimant)
             }
@@ -187,6 +189,7 @@ public struct Singleton: Service, Sendable {
         if watcher.isAbandonedByMembers {
             status.warnOnce(.abandonedByMembers)
         }
+        // If a survivor may exist, try in any case, because the wait for it is measured inside the update.
         return seemsFree || watcher.mayHaveSurvivor == true
     }
 
@@ -198,6 +201,7 @@ public struct Singleton: Service, Sendable {
         while (try? await ClusterClock.sleep(for: delay)) != nil, lease.isHeld {
             own.renewals += 1
             let requestedAt = ClusterClock.continuousNow
+            // Without a majority, the lease cannot be stored. Extend it locally for as long as the other instance stays unresponsive.
             if !isStored, timeAlone != nil {
                 lease.renewed(requestedAt: requestedAt)
                 continue
@@ -206,10 +210,10 @@ public struct Singleton: Service, Sendable {
                 // Overwrite a missing or older record. If two holders meet after a partition, the one with the higher token must continue,
                 // because a database that checks tokens already rejects the other.
                 let isRenewed = try await records.updateIdempotently(name) { record in
-                    guard let record, (record.token, record.claimant) > (own.token, own.claimant) else {
-                        return .write(own, true)
+                    if let record, (record.token, record.claimant) > (own.token, own.claimant) {
+                        return .keep(false)
                     }
-                    return .keep(false)
+                    return .write(own, true)
                 }
                 guard isRenewed else {
                     lease.end()
@@ -227,6 +231,7 @@ public struct Singleton: Service, Sendable {
 
     /// Marks this instance's record as released. The unstructured task ignores the caller's cancellation.
     private func release(as claimant: UInt64) async {
+        // Without a majority, the record cannot be written.
         if timeAlone != nil {
             return
         }
@@ -284,6 +289,7 @@ public struct Singleton: Service, Sendable {
                 while lease.isHeld, !isPeerStopping, !Task.isCancelled {
                     await cluster.changes.wait(until: ClusterClock.monotonicNow + Self.pollInterval) { isPeerStopping }
                 }
+                // `cause(of:under:)` tells a lost lease from a shutdown.
                 return isPeerStopping ? .peerStopped : .shutdown
             }
             let firstResult = await group.next() ?? .shutdown

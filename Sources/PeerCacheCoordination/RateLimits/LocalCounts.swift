@@ -38,10 +38,11 @@ final class LocalCounts: Sendable {
         /// The windows by key hash. When `recent` is full, it replaces `older`. A key therefore stays as long as it keeps being used.
         var recent: [UInt64: Entry] = [:]
         var older: [UInt64: Entry] = [:]
+        /// The number of insertions into `recent` so far, across all generations.
         var keysAdded: UInt64 = 0
-        /// The monotonic time at which to try each failed owner again. The entries apply only to `placement`.
+        /// The monotonic time at which to try each failed owner again. The entries apply only to `placementDigest`.
         var retryAt: [PeerID: MonotonicTime] = [:]
-        var placement: UInt64 = 0
+        var placementDigest: UInt64 = 0
 
         func entry(_ id: UInt64) -> Entry? {
             recent[id] ?? older[id]
@@ -82,6 +83,7 @@ final class LocalCounts: Sendable {
                 // An owner whose clock is behind would consider this window open, and restore its count.
                 lastSeen = RateWindow()
             }
+            // Try the request on a copy. Only the owner may allow it, but a denial can be repeated here.
             var window = lastSeen
             let answer = window.take(request, now: now)
             if answer.isAllowed {
@@ -125,7 +127,7 @@ final class LocalCounts: Sendable {
     /// - Parameter timeout: How long that request can take.
     func mayAsk(_ owner: PeerID, placement: UInt64, timeout: TimeSpan) -> Bool {
         state.withLock { state in
-            guard state.placement == placement, let retryAt = state.retryAt[owner] else { return true }
+            guard state.placementDigest == placement, let retryAt = state.retryAt[owner] else { return true }
             let now = ClusterClock.monotonicNow
             guard now >= retryAt else { return false }
             state.retryAt[owner] = now + timeout
@@ -137,9 +139,9 @@ final class LocalCounts: Sendable {
     func recordFailure(of owner: PeerID, placement: UInt64) {
         let now = ClusterClock.monotonicNow
         state.withLock { state in
-            if state.placement != placement {
+            if state.placementDigest != placement {
                 state.retryAt = [:]
-                state.placement = placement
+                state.placementDigest = placement
             }
             state.retryAt[owner] = now + Self.retryDelay
         }

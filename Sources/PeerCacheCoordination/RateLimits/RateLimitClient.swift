@@ -83,9 +83,9 @@ struct RateLimitClient: Sendable {
     /// Counts at an owner that runs an older version or has not created any limiter. This is just as exact, but needs two round trips.
     private func update(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
         try await cache.client.change(key.bytes) { stored in
-            let (answer, content) = RateWindow.take(request, from: stored, now: cluster.time)
-            guard let content else { return (.keep, answer) }
-            return (.write(content), answer)
+            let outcome = RateWindow.take(request, from: stored, now: cluster.time)
+            guard let content = outcome.content else { return (.keep, outcome.answer) }
+            return (.write(content), outcome.answer)
         }
     }
 

@@ -43,13 +43,13 @@ final class RateLimitServer: Plugin, MetricSource {
             guard cache.owner.replicator.admitRequest(for: key.hash, cache.cluster.routing) else { return nil }
 
             let stored = cache.entries.storedValue(key)
-            let (answer, content) = RateWindow.take(request, from: stored, now: cache.cluster.time)
-            guard let content else { return answer }
+            let outcome = RateWindow.take(request, from: stored, now: cache.cluster.time)
+            guard let content = outcome.content else { return outcome.answer }
 
             let write = KeyOwner.Write(content: content, versionedValue: seen)
             switch cache.owner.writeNow(write, to: key).step {
             case .replicate:
-                return answer
+                return outcome.answer
             case .conflict, .superseded, .tooLate:
                 continue
             case .refuse:

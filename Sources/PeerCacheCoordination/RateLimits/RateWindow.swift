@@ -4,6 +4,16 @@ internal import PeerCacheEngine
 ///
 /// The encoding is big-endian and gives times in milliseconds. The decoder ignores trailing bytes, so that a later version can add fields.
 struct RateWindow: Sendable {
+    /// The result of applying a request to a stored window.
+    struct Outcome {
+        let answer: RateLimitAnswer
+        /// The content to store, or nil if the entry need not change.
+        let content: Content?
+    }
+
+    /// The store rounds an expiry down to a tick, which could end a window too soon. One extra tick of TTL makes up for that, and the
+    /// second is a safety margin.
+    private static let ttlPadding = Tick.length * 2
     /// The size of the start and the count in the store.
     private static let encodedSize = 16
 
@@ -34,8 +44,9 @@ struct RateWindow: Sendable {
     }
 
     /// Applies a request to a window from the store.
-    /// - Returns: The answer, and the content to store if the entry must change.
-    static func take(_ request: RateLimitRequest, from stored: FoundValue?, now: WallTime) -> (RateLimitAnswer, Content?) {
+    static func take(_ request: RateLimitRequest, from stored: FoundValue?, now: WallTime) -> Outcome {
+        // If no window is stored, for example after an eviction, continue from the window that the caller last saw. Its start is capped,
+        // because a caller whose clock is ahead would otherwise prolong the window.
         var window = RateWindow(start: min(request.lastSeen.start, now), count: request.lastSeen.count)
         var bytes = stored?.bytes
         if let (start, count) = bytes?.readMultipleIntegers(as: (UInt64, UInt64).self) {
@@ -48,13 +59,12 @@ struct RateWindow: Sendable {
         // The entry must last as long as the window. It does not if it was evicted, or if a deploy has made the period longer.
         let outlastsEntry = window.count > 0 && (stored?.ttl?.span ?? .zero) < answer.timeLeft
         guard isChanged || outlastsEntry else {
-            return (answer, nil)
+            return Outcome(answer: answer, content: nil)
         }
 
         var buffer = ByteBufferAllocator().buffer(capacity: encodedSize)
         buffer.writeMultipleIntegers(window.start.milliseconds, window.count)
-        // The store can expire an entry up to one tick early, which would end the window too soon.
-        let ttl = answer.timeLeft + Tick.length * 2
-        return (answer, .value(buffer, ttl: ttl.duration, isFill: false))
+        let ttl = answer.timeLeft + ttlPadding
+        return Outcome(answer: answer, content: .value(buffer, ttl: ttl.duration, isFill: false))
     }
 }

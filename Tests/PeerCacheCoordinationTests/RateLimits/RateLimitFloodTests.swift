@@ -64,7 +64,7 @@ import Testing
             return
         }
         request.lastSeen = lastSeen
-        let (answer, _) = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 10_700))
+        let answer = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 10_700)).answer
         #expect(answer.isAllowed)
     }
 }

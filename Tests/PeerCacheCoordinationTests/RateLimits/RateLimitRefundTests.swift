@@ -64,9 +64,9 @@ import Testing
         let refund = RateLimitRequest(limit: UInt64(Int.max), period: .milliseconds(1000), cost: 1).asRefund
         let decoded = Array(refund.bytes.prefix(24)).withUnsafeBytes { RateLimitRequest($0) }
         let request = try #require(decoded)
-        let (answer, content) = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
-        #expect(!answer.isAllowed)
-        if case .some = content {
+        let outcome = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
+        #expect(!outcome.answer.isAllowed)
+        if case .some = outcome.content {
             Issue.record("The owner has stored a window.")
         }
     }

@@ -236,9 +236,9 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
         let request = RateLimitRequest(limit: 5, period: .milliseconds(256), cost: 1)
         let zeros = [UInt8](repeating: 0, count: 6)
         #expect(request.bytes == [zeros, [0, 5], zeros, [1, 0], zeros, [0, 1]].flatMap(\.self))
-        let (answer, content) = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
-        #expect(Array(answer.buffer.readableBytesView) == [[1], zeros, [0, 1], zeros, [1, 0]].flatMap(\.self))
-        guard case .value(let stored, _, _, _) = content else {
+        let outcome = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
+        #expect(Array(outcome.answer.buffer.readableBytesView) == [[1], zeros, [0, 1], zeros, [1, 0]].flatMap(\.self))
+        guard case .value(let stored, _, _, _) = outcome.content else {
             throw ConditionTimeoutError(description: "No window was stored.")
         }
         #expect(Array(stored.readableBytesView) == [zeros, [0, 7], zeros, [0, 1]].flatMap(\.self))
