@@ -11,6 +11,7 @@ extension ByteCache {
         guard let untyped = synchronousCache(key), !untyped.owner.updateQueue.blocksRead(of: key) else { return nil }
         let start = ClusterClock.monotonicNow
         let key = untyped.descriptor.key(key)
+        // The closure returns nil for a missing value, and false for a value that is too large to read in one piece.
         let outcome = untyped.owner.read(key.hash, untyped.cluster.routing) {
             var isComplete = false
             let isCached = key.withView { key in
@@ -70,6 +71,7 @@ extension ByteCache {
         for _ in 0..<Self.synchronousAttemptsMax {
             // Skip the attempt if the key has queued updates.
             guard owner.updateQueue.isFree(key.bytes) else { continue }
+            // Read the stamp before the value, so that a concurrent write causes a conflict below.
             let knownStamp = untyped.entries.knownStamp(key)
             // Give up if the key's slot is still being transferred to this peer, or if the key has other replicas.
             guard untyped.owner.replicator.isServing(key.hash), untyped.replicaWriter.otherReplicas(key.hash).isEmpty else { return nil }

@@ -35,6 +35,7 @@ extension CachePeer {
         try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
             // `stop()` ends this task.
             Task {
+                // The caller is resumed once: when the peer first listens, or when it ends before that.
                 var caller = Optional(continuation)
                 do {
                     try await serve { caller.take()?.resume() }
@@ -91,19 +92,19 @@ extension CachePeer {
 
     /// Runs the peer, and restarts it with a new ID whenever its ID collides or its clock was ahead.
     private func runUntilShutdown(_ onListening: () -> Void) async throws {
-        var newIDs = 0
+        var newIDCount = 0
         while true {
             switch try await runWithOneID(onListening) {
             case .shutdown:
                 return
             case .duplicateID:
-                guard newIDs < Self.newIDsMax else {
+                guard newIDCount < Self.newIDsMax else {
                     throw PeerCacheError(
                         .duplicateIdentity,
-                        "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned."
+                        "Another process used this peer's ID \(newIDCount + 1) times. Check whether running machines are being cloned."
                     )
                 }
-                newIDs += 1
+                newIDCount += 1
             case .clockAhead:
                 cluster.logger.warning(
                     "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store"
@@ -209,12 +210,14 @@ extension CachePeer {
                 await self.waitForStopRequest()
                 return .shutdown
             }
+            // A task that returns nil gives no reason to stop, so keep waiting for one that does.
             var reason = StopReason.shutdown
             for await result in group {
                 guard let result else { continue }
                 reason = result
                 break
             }
+            // Stop before cancelling the jobs, because a handoff still needs them.
             await stop(transport, for: reason)
             group.cancelAll()
             return reason

@@ -77,6 +77,12 @@ extension KeyExplanation {
     /// Selects the logical counter in a stamp's clock. The bits above it are the milliseconds.
     private static let stampCounterMask: UInt64 = 0xFFFF
 
+    private static func describe(_ stamp: Stamp) -> String {
+        let counter = stamp.clock.rawValue & stampCounterMask
+        let origin = String(stamp.origin, radix: 16)
+        return "\(stamp.time.milliseconds).\(counter)@\(origin)"
+    }
+
     /// Queries the key's replicas in order, starting with its owner, until one responds.
     init(of key: HashedKey, in cache: UntypedCache) async throws {
         let cluster = cache.cluster
@@ -114,8 +120,7 @@ extension KeyExplanation {
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true
-                let counter = stamp.clock.rawValue & Self.stampCounterMask
-                self.stamp = "\(stamp.time.milliseconds).\(counter)@\(String(stamp.origin, radix: 16))"
+                self.stamp = Self.describe(stamp)
                 ageMilliseconds = (cluster.time - stamp.time).milliseconds
                 ttlLeftMilliseconds = ttl.map { Int64(clamping: $0.milliseconds) }
                 lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)

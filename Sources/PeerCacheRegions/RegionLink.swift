@@ -23,25 +23,26 @@ package final class RegionLink: Sendable {
 
         /// Whether the limits allow another batch. While the region is down, only one batch is sent at a time.
         func maySend(at now: WallTime) -> Bool {
-            guard keysInFlight < RegionLink.maxKeysInFlight else { return false }
+            guard keysInFlight < RegionLink.keysInFlightMax else { return false }
             if health.isDown {
                 return batchesInFlight < 1 && now >= health.nextTryAt
             }
-            return batchesInFlight < RegionLink.maxBatchesInFlight
+            return batchesInFlight < RegionLink.batchesInFlightMax
         }
     }
 
     private let state: Lock<State>
-    private let tasks = Lock(TaskOwner(countMax: RegionLink.maxBatchesInFlight))
+    private let tasks = Lock(TaskOwner(countMax: RegionLink.batchesInFlightMax))
     /// The tasks that send written values after the keys have been invalidated. A value is skipped if the task limit has been reached.
-    private let valueTasks = Lock(TaskOwner(countMax: RegionLink.maxValueTasks))
-    private static let maxValueTasks = 16_384
+    private let valueTasks = Lock(TaskOwner(countMax: RegionLink.valueTasksMax))
+    private static let valueTasksMax = 16_384
     /// The maximum number of attempts to send a value. It is high because the other region may report conflicts for up to 30 seconds after
     /// a slot changes owners.
-    private static let maxValueAttempts = 40
-    /// The maximum number of batches in flight, and of keys in those batches.
-    private static let maxBatchesInFlight = 1024
-    private static let maxKeysInFlight = 4096
+    private static let valueAttemptsMax = 40
+
+    private static let batchesInFlightMax = 1024
+    /// No further batch is sent while the batches in flight contain this many keys.
+    private static let keysInFlightMax = 4096
     /// The region is probed if it has not responded to any request for this long.
     private static let probeInterval = TimeSpan.seconds(1)
     /// If delivering an invalidation takes longer than this, it is repeated later. The databases may be lagging too.
@@ -68,8 +69,8 @@ package final class RegionLink: Sendable {
 
     /// Runs the observer until the task is cancelled, and restarts it if it ends.
     package func run() async {
-        tasks.withLock { $0 = TaskOwner(countMax: Self.maxBatchesInFlight) }
-        valueTasks.withLock { $0 = TaskOwner(countMax: Self.maxValueTasks) }
+        tasks.withLock { $0 = TaskOwner(countMax: Self.batchesInFlightMax) }
+        valueTasks.withLock { $0 = TaskOwner(countMax: Self.valueTasksMax) }
         while !Task.isCancelled {
             do {
                 let observer = try makeObserver()
@@ -177,16 +178,16 @@ package final class RegionLink: Sendable {
     package func tick() {
         advance()
         let now = now
-        let observer = state.withLock { state -> RemoteRegion? in
-            guard let observer = state.remote, !state.isProbing else { return nil }
+        let remote = state.withLock { state -> RemoteRegion? in
+            guard let remote = state.remote, !state.isProbing else { return nil }
             guard state.health.silence(at: now) >= Self.probeInterval else { return nil }
             state.isProbing = true
-            return observer
+            return remote
         }
-        guard let observer else { return }
+        guard let remote else { return }
 
         let started = tasks.withLock(\.self).start {
-            let didRespond = await observer.probe()
+            let didRespond = await remote.probe()
             let didChange = self.state.withLock { state in
                 state.isProbing = false
                 return state.health.recordOutcome(didRespond: didRespond, at: self.now)
@@ -217,21 +218,22 @@ package final class RegionLink: Sendable {
 
     /// Starts sending as many batches as the limits allow.
     func advance() {
-        while let (delivery, observer) = take(at: self.now) {
-            let started = tasks.withLock(\.self).start { await self.send(delivery, observer) }
+        while let (delivery, remote) = take(at: self.now) {
+            let started = tasks.withLock(\.self).start { await self.send(delivery, remote) }
             if started == nil {
-                ended(delivery, unacknowledged: delivery)
+                finish(delivery, undelivered: delivery)
                 return
             }
         }
     }
 
+    /// Takes the next delivery if the limits allow one. Dirty buckets go before changed keys.
     private func take(at now: WallTime) -> (Delivery, RemoteRegion)? {
         state.withLock { state in
-            guard let observer = state.remote, state.maySend(at: now) else { return nil }
+            guard let remote = state.remote, state.maySend(at: now) else { return nil }
             if let buckets = state.dirtyBuckets.take(at: now) {
                 state.batchesInFlight += 1
-                return (.buckets(buckets), observer)
+                return (.buckets(buckets), remote)
             }
             let batch = state.outbox.nextBatch()
             if batch.isEmpty {
@@ -239,50 +241,50 @@ package final class RegionLink: Sendable {
             }
             state.batchesInFlight += 1
             state.keysInFlight += batch.changes.count
-            return (.changes(batch), observer)
+            return (.changes(batch), remote)
         }
     }
 
-    private func send(_ delivery: Delivery, _ observer: RemoteRegion) async {
+    private func send(_ delivery: Delivery, _ remote: RemoteRegion) async {
         var undelivered: Delivery?
         switch delivery {
         case .buckets(let buckets):
-            let isAcknowledged = await observer.invalidate(buckets)
+            let isAcknowledged = await remote.invalidate(buckets)
             if !isAcknowledged {
                 undelivered = delivery
             }
         case .changes(let batch):
-            let rest = await sendBatch(batch, observer)
+            let rest = await sendBatch(batch, remote)
             if !rest.isEmpty {
                 undelivered = .changes(rest)
             }
         }
-        ended(delivery, unacknowledged: undelivered)
+        finish(delivery, undelivered: undelivered)
         if undelivered == nil {
             advance()
         }
     }
 
     /// Sends a batch, and returns the part of it that was not acknowledged.
-    private func sendBatch(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
+    private func sendBatch(_ batch: Outbox.Batch, _ remote: RemoteRegion) async -> Outbox.Batch {
         let caches = caches.byIndex
         return await withTaskGroup(of: Outbox.Batch.self) { group in
             for clear in batch.clears {
                 guard let cache = caches[clear.cache] else { continue }
                 group.addTask {
-                    let isCleared = await observer.clear(cache)
+                    let isCleared = await remote.clear(cache)
                     return Outbox.Batch(clears: isCleared ? [] : [clear])
                 }
             }
             for change in batch.changes {
                 guard let cache = caches[change.key.cache] else { continue }
                 group.addTask {
-                    let response = await observer.invalidate(change.hashedKey, of: cache)
+                    let response = await remote.invalidate(change.hashedKey, of: cache)
                     if response == .none {
                         return .init(changes: [change])
                     }
                     if cache.descriptor.options.sendsValuesToRegions {
-                        _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: response, observer) }
+                        _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: response, remote) }
                     }
                     return .init()
                 }
@@ -299,12 +301,13 @@ package final class RegionLink: Sendable {
         _ change: Outbox.Change,
         of cache: UntypedCache,
         after response: RegionResponse,
-        _ observer: RemoteRegion
+        _ remote: RemoteRegion
     ) async {
         let key = change.hashedKey
+        // `response` is the last actual answer, and decides the next step. `latestResponse` can also be `.none`, and decides the delay.
         var response = response
         var latestResponse = response
-        for _ in 0..<Self.maxValueAttempts {
+        for _ in 0..<Self.valueAttemptsMax {
             if latestResponse.needsDelay {
                 do {
                     try await ClusterClock.sleep(for: .seconds(1))
@@ -316,12 +319,12 @@ package final class RegionLink: Sendable {
             let value = self.value(writtenBy: change, in: cache)
             switch response.next(hasValue: value != nil) {
             case .sendValue(let seen):
-                latestResponse = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
+                latestResponse = await remote.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
                 if case .done = latestResponse {
                     return
                 }
             case .retry(let seen):
-                latestResponse = await observer.invalidate(key, of: cache, seen: seen)
+                latestResponse = await remote.invalidate(key, of: cache, seen: seen)
             case .stop:
                 return
             }
@@ -331,10 +334,13 @@ package final class RegionLink: Sendable {
         }
     }
 
+    /// Records the outcome of a delivery, and queues its unacknowledged part again.
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
-    private func ended(_ delivery: Delivery, unacknowledged undelivered: Delivery?) {
+    private func finish(_ delivery: Delivery, undelivered: Delivery?) {
         let now = now
-        let lag = caches.all.map { TimeSpan($0.descriptor.options.sourceLag).roundedUpToMilliseconds }.max() ?? .zero
+        let sourceLags = caches.all.map { TimeSpan($0.descriptor.options.sourceLag).roundedUpToMilliseconds }
+        let sourceLag = sourceLags.max() ?? .zero
+        // One acknowledged key is enough to show that the region is reachable.
         let didRespond = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
         let didChange = state.withLock { state in
             state.batchesInFlight -= 1
@@ -356,11 +362,11 @@ package final class RegionLink: Sendable {
                 }
                 // Database replication may be delayed too, so the other region could reload old data. Invalidate again later.
                 if delay > Self.lateThreshold {
-                    state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now)
+                    state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: sourceLag, at: now)
                 }
             case .buckets:
                 if undelivered == nil {
-                    state.dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))
+                    state.dirtyBuckets.acknowledge(at: now, lag: max(sourceLag, backlog))
                 } else {
                     state.dirtyBuckets.requeue(at: now)
                 }

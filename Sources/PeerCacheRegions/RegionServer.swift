@@ -62,6 +62,7 @@ package struct RegionServer: Plugin {
         let content = Content(request.message.content)
         let wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
+            // Keep a value that is identical to the sender's. A digest of zero means that the sender has no value.
             if valueDigest != 0, cache.entries.storedValue(key).map(digest) == valueDigest {
                 respond(reply, cache, key, at: cache.entries.knownStamp(key), wasWritten: wasWritten)
                 return
@@ -71,6 +72,7 @@ package struct RegionServer: Plugin {
                 reply.reject(.conflict)
                 return
             }
+            // Store nothing if the request only checks for a conflict, or if this region may have a competing write.
             if content.isRemoval || wasWritten {
                 respond(reply, cache, key, at: seen, wasWritten: wasWritten)
                 return

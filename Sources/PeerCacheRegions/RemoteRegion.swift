@@ -15,6 +15,7 @@ func digest(of found: FoundValue) -> UInt64 {
 /// key has the same hash in every region.
 struct RemoteRegion: Sendable {
     private static let probedMembersMax = 3
+    /// How many times a broadcast is attempted.
     private static let roundsMax = 5
     /// How long to wait for a new placement before the next round.
     private static let roundDelay = TimeSpan.milliseconds(100)

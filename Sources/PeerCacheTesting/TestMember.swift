@@ -45,6 +45,7 @@ final class TestMember: Sendable {
                 for await _ in self.killSignal {}
                 return nil
             }
+            // Whichever task ends first cancels the other, so a kill cancels the peer.
             var failure: (any Error)?
             for await error in group {
                 group.cancelAll()

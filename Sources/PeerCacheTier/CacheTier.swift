@@ -98,6 +98,7 @@ package final class CacheTier: BackingStore {
 
         statistics.counters.add(.tierHits)
         let remaining = expiresAt.map { TimeToLive(from: start, until: $0) }
+        // The cache counts a TTL from the stamp, so add the time that has passed since then.
         let age = max(.zero, now - stamp.time)
         let ttl = remaining.map { $0.duration + age.duration }
         let found = FoundValue(bytes: ByteBuffer(bytes: value), stamp: stamp, ttl: remaining, source: .own)

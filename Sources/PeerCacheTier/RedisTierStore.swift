@@ -7,7 +7,7 @@ package final class RedisTierStore: TierBackend {
         let reads: RedisConnection
         let writes: RedisConnection
         /// The hash by which the server identifies the loaded script.
-        let script: [UInt8]
+        let scriptDigest: [UInt8]
 
         func close() {
             reads.close()
@@ -56,7 +56,7 @@ package final class RedisTierStore: TierBackend {
                 writes.connection.close()
                 throw ServerError(description: "two connections reached different servers: \(RedisAddress.singleServerAdvice)")
             }
-            replace(with: Connections(reads: reads.connection, writes: writes.connection, script: writes.script))
+            replace(with: Connections(reads: reads.connection, writes: writes.connection, scriptDigest: writes.scriptDigest))
             return writes.datasetID
         } catch {
             reads.connection.close()
@@ -101,7 +101,7 @@ package final class RedisTierStore: TierBackend {
             }
             commands.append(
                 Array("EVALSHA".utf8),
-                connections.script,
+                connections.scriptDigest,
                 [UInt8(ascii: "1")],
                 entry.key,
                 entry.value,
@@ -127,7 +127,7 @@ package final class RedisTierStore: TierBackend {
     private struct Opened: Sendable {
         let connection: RedisConnection
         let datasetID: String
-        let script: [UInt8]
+        let scriptDigest: [UInt8]
     }
 
     private func open() async throws -> Opened {
@@ -164,10 +164,10 @@ package final class RedisTierStore: TierBackend {
         try Self.throwFirstError(in: replies.prefix(authEnd))
         let datasetID = try await Self.readDatasetID(from: replies.prefix(infoEnd).dropFirst(authEnd), connection)
         try Self.throwFirstError(in: replies.dropFirst(infoEnd))
-        guard case .bytes(let script)? = replies.last else {
+        guard case .bytes(let scriptDigest)? = replies.last else {
             throw Self.serverError(.null)
         }
-        return Opened(connection: connection, datasetID: datasetID, script: script)
+        return Opened(connection: connection, datasetID: datasetID, scriptDigest: scriptDigest)
     }
 
     private static func throwFirstError(in replies: ArraySlice<RedisReply>) throws {

@@ -3,7 +3,7 @@ internal import PeerCacheEngine
 /// Resends entries that the store may be missing, after an owner has died or the dataset has changed.
 extension Tier {
     /// A resend pauses while the outbox holds more than this many changes.
-    private static let waitingMax = 512
+    private static let pendingChangesMax = 512
     /// A resend also covers this much time before the outage or takeover, for the writes that were in flight.
     private static let inFlightMargin = TimeSpan.seconds(10)
 
@@ -13,7 +13,7 @@ extension Tier {
         let now = ClusterClock.monotonicNow
         let (old, outageStart) = state.withLock { state in
             let old = exchange(&state.routing, with: routing)
-            return (old, state.link.outage(at: now))
+            return (old, state.link.outageStart(at: now))
         }
         guard let old, old.digest != routing.digest else { return }
         guard !old.placement.isEmpty, routing.myIndex != nil else { return }
@@ -56,6 +56,7 @@ extension Tier {
         state.withLock { state in
             state.isResending = false
             if !isComplete {
+                // Make a later tick start the resend again.
                 state.resentDatasetID = ""
             }
         }
@@ -75,7 +76,7 @@ extension Tier {
                 guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return false }
             }
             enqueueEntries(slot, since: .distantPast)
-            while pendingCount > Self.waitingMax {
+            while pendingCount > Self.pendingChangesMax {
                 flush()
                 guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
                 // The remaining slots are resent when the store is back.

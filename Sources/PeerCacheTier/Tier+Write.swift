@@ -6,7 +6,7 @@ extension Tier {
     private static let tombstoneLifetime = Duration.seconds(600)
     private static let expiryGracePeriod = Duration.seconds(60)
     /// The maximum size of one write operation. A value that is larger than this is still written.
-    private static let bytesMax = 1 << 20
+    private static let writeBytesMax = 1 << 20
     /// The longest interval between two checks of the watermarks by one peer.
     private static let checkIntervalMax = TimeSpan.seconds(10)
     /// A stamp counts as being in the future if it is ahead by more than this. The clocks of connected peers differ by much less.
@@ -86,6 +86,7 @@ extension Tier {
         let registeredAt = min(cacheTier(of: cache)?.registeredAt ?? now, now)
 
         return state.withLock { state in
+            // If this peer has connected to another dataset since the read, the result is obsolete.
             guard state.datasetID == datasetID else { return true }
             let known = state.watermarks[cache.index]
             if let stored, stored.stamp >= (known?.stamp ?? .zero) {
@@ -94,6 +95,7 @@ extension Tier {
             }
 
             let record = value.flatMap(TierRecord.init)
+            // The store has a record, but it is not a watermark of this dataset.
             if known != nil, stored == nil, record != nil {
                 state.watermarks[cache.index] = nil
                 return false
@@ -192,7 +194,7 @@ extension Tier {
             guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache) else { continue }
             guard let watermark = watermarks[change.key.cache] else { continue }
             let entry = entry(change, cache, tier.keyFormat, datasetHash: TierRecord.fingerprint(watermark.datasetID))
-            if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
+            if byteCount + entry.value.count > Self.writeBytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }
                 entries = []
                 byteCount = 0
@@ -209,10 +211,10 @@ extension Tier {
     /// Builds the record for a changed key. If this peer has no value for the key, the record is a tombstone. The tombstone's stamp is just
     /// below the change's stamp, so that it cannot replace a new value that the store already has. A tagged value is also written as a
     /// tombstone, because the store cannot tell whether one of the value's tags has been removed.
-    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
-        let name = names.entry(change.key.bytes)
+    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ keyFormat: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
+        let key = keyFormat.entry(change.key.bytes)
         guard let found = cache.entries.storedValue(change.hashedKey), found.tags.isEmpty else {
-            return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
+            return (key: key, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
         let expiresAt = found.ttl.map { cluster.time + $0 }
         let content = TierRecord.Content.value(
@@ -222,7 +224,7 @@ extension Tier {
             datasetHash: datasetHash
         )
         let lifetime = min(found.ttl?.duration ?? keepFor, keepFor)
-        return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
+        return (key: key, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
 
     private func write(_ entries: [TierWrite]) async -> Bool {

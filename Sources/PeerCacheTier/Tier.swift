@@ -35,8 +35,9 @@ package final class Tier: Plugin {
         var resentDatasetID = ""
         var isResending = false
         fileprivate var calls: [UInt64: Call] = [:]
-        fileprivate var lastCall: UInt64 = 0
-        fileprivate var connecting: UInt64?
+        fileprivate var lastCallID: UInt64 = 0
+        /// The task of the latest attempt to connect.
+        fileprivate var connectingTask: UInt64?
         fileprivate var isStopped = false
         var isFlushing = false
         var isCreatingWatermarks = false
@@ -117,9 +118,10 @@ package final class Tier: Plugin {
             let waiter = OnceContinuation(continuation)
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
-                state.lastCall += 1
-                state.calls[state.lastCall] = Call(deadline: ClusterClock.monotonicNow + timeLimit, fail: { waiter.resume(nil) })
-                return state.lastCall
+                state.lastCallID += 1
+                let deadline = ClusterClock.monotonicNow + timeLimit
+                state.calls[state.lastCallID] = Call(deadline: deadline, fail: { waiter.resume(nil) })
+                return state.lastCallID
             }
             guard let id else {
                 waiter.resume(nil)
@@ -133,7 +135,7 @@ package final class Tier: Plugin {
                     waiter.resume(output)
                 } catch {
                     // Ignore the error if an earlier failure has already aborted this call.
-                    failed("\(error)") { $0.calls[id] != nil }
+                    handleFailure("\(error)") { $0.calls[id] != nil }
                 }
             }
             guard let task else {
@@ -145,7 +147,7 @@ package final class Tier: Plugin {
         }
     }
 
-    /// Wraps a continuation so that it is resumed only once.
+    /// Wraps a continuation so that it is resumed only once. An operation can complete while a failure is aborting it.
     private final class OnceContinuation<Output: Sendable>: Sendable {
         private let waiter: Lock<CheckedContinuation<Output?, Never>?>
 
@@ -192,11 +194,11 @@ package final class Tier: Plugin {
         let now = ClusterClock.monotonicNow
         switch state.withLock({ nextStep(&$0, at: now) }) {
         case .timeOut:
-            failed("the store did not respond in time")
+            handleFailure("the store did not respond in time")
             return
         case .connect:
             let task = tasks.start { await self.connect() }
-            state.withLock { $0.connecting = task }
+            state.withLock { $0.connectingTask = task }
         case .proceed:
             break
         }
@@ -230,6 +232,7 @@ package final class Tier: Plugin {
         do {
             let datasetID = try await store.connect()
             let isConnected = state.withLock { state in
+                // Ignore the connection if the attempt has timed out or the peer has stopped in the meantime.
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
                 state.link.connected(at: ClusterClock.monotonicNow)
                 state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != datasetID
@@ -247,22 +250,22 @@ package final class Tier: Plugin {
             flush()
         } catch {
             if !(error is CancellationError) {
-                failed("\(error)") { $0.link.connectingSince != nil }
+                handleFailure("\(error)") { $0.link.connectingSince != nil }
             }
         }
     }
 
     /// Marks the connection as failed because the store has behaved unexpectedly.
     package func markFailed(_ reason: String) {
-        failed(reason) { $0.link.isUp }
+        handleFailure(reason) { $0.link.isUp }
     }
 
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
-    /// - Parameter isFirst: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
-    private func failed(_ reason: String, if isFirst: (State) -> Bool = { _ in true }) {
+    /// - Parameter isUnhandled: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
+    private func handleFailure(_ reason: String, if isUnhandled: (State) -> Bool = { _ in true }) {
         let aborted = state.withLock { state in
             var aborted = AbortedWork()
-            guard isFirst(state) else { return aborted }
+            guard isUnhandled(state) else { return aborted }
 
             let isRepeated = !state.link.isUp && state.lastFailureReason == reason
             aborted.isNewFailure = !state.isStopped && !isRepeated
@@ -271,7 +274,7 @@ package final class Tier: Plugin {
 
             aborted.calls = Array(state.calls.values)
             state.calls = [:]
-            aborted.connectingTask = state.connecting.take()
+            aborted.connectingTask = state.connectingTask.take()
             aborted.waiters = state.outbox.releaseWaiters()
             return aborted
         }
@@ -304,7 +307,7 @@ package final class Tier: Plugin {
 
     package func stop() {
         state.withLock { $0.isStopped = true }
-        failed("the peer has stopped")
+        handleFailure("the peer has stopped")
         tasks.stop()
     }
 }

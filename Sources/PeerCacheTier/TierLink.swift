@@ -8,19 +8,25 @@ struct TierLink: Sendable {
         case up(since: MonotonicTime)
     }
 
+    private struct Outage: Sendable {
+        let began: MonotonicTime
+        /// Nil while the outage continues.
+        var ended: MonotonicTime?
+    }
+
     private var phase = Phase.down(retryAt: .distantPast)
     /// The number of consecutive failures.
-    private var failures = 0
-    /// The last outage that this peer has seen. `ended` is `nil` while the outage continues.
-    private var lastOutage: (began: MonotonicTime, ended: MonotonicTime?)?
+    private var failureCount = 0
+    /// The last outage that this peer has seen.
+    private var lastOutage: Outage?
     /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
 
-    static let minBackoff = TimeSpan.milliseconds(100)
-    static let maxBackoff = TimeSpan.seconds(2)
+    static let backoffMin = TimeSpan.milliseconds(100)
+    static let backoffMax = TimeSpan.seconds(2)
     /// The backoff is reset once the store has been up for this long.
     private static let backoffResetDelay = TimeSpan.seconds(5)
-    /// The backoff stops doubling after this many failures, so that the shift cannot overflow.
+    /// Caps the exponent, so that the backoff cannot overflow. `backoffMax` is reached well before that.
     private static let doublingsMax = 10
     /// How long an outage still counts after it has ended.
     private static let outageMemory = TimeSpan.seconds(60)
@@ -65,24 +71,25 @@ struct TierLink: Sendable {
     /// - Parameter jitter: A random number in `0..<1`, so that the peers do not all reconnect at the same moment.
     mutating func failed(at now: MonotonicTime, jitter: Double) {
         if case .up(let since) = phase {
-            lastOutage = (began: outage(at: now) ?? now, ended: nil)
+            // A failure soon after an outage continues that outage.
+            lastOutage = Outage(began: outageStart(at: now) ?? now)
             if now - since >= Self.backoffResetDelay {
-                failures = 0
+                failureCount = 0
             }
         }
 
-        let doublings = min(failures, Self.doublingsMax)
-        let backoff = min(Self.maxBackoff, Self.minBackoff * (1 << doublings))
+        let doublings = min(failureCount, Self.doublingsMax)
+        let backoff = min(Self.backoffMax, Self.backoffMin * (1 << doublings))
         let fixedDelay = backoff / 2
         let randomDelay = TimeSpan.nanoseconds(Int64(Double(fixedDelay.nanoseconds) * jitter))
-        failures += 1
+        failureCount += 1
         isStarting = false
         phase = .down(retryAt: now + fixedDelay + randomDelay)
     }
 
     /// Returns when the last outage began, or `nil` if there was none recently. An outage still counts for a minute after it ends, because
     /// other peers may not have sent all of their queued changes yet.
-    func outage(at now: MonotonicTime) -> MonotonicTime? {
+    func outageStart(at now: MonotonicTime) -> MonotonicTime? {
         guard let lastOutage else { return nil }
         if let ended = lastOutage.ended, now - ended >= Self.outageMemory {
             return nil

@@ -224,14 +224,14 @@ import PeerCacheTestTraits
             now += .seconds(3)
         }
         #expect(backoffs == backoffs.sorted())
-        #expect(backoffs[0] <= TierLink.minBackoff)
-        #expect(backoffs[7] <= TierLink.maxBackoff)
+        #expect(backoffs[0] <= TierLink.backoffMin)
+        #expect(backoffs[7] <= TierLink.backoffMax)
         #expect(backoffs[7] > .seconds(1))
         _ = link.beginConnecting(at: now)
         link.connected(at: now)
         now += .seconds(10)
         link.failed(at: now, jitter: 0.999)
-        let connects = link.beginConnecting(at: now + TierLink.minBackoff)
+        let connects = link.beginConnecting(at: now + TierLink.backoffMin)
         #expect(connects)
     }
 
@@ -239,16 +239,16 @@ import PeerCacheTestTraits
         var link = TierLink()
         _ = link.beginConnecting(at: .zero)
         link.connected(at: .zero)
-        #expect(link.outage(at: time(seconds: 5)) == nil)
+        #expect(link.outageStart(at: time(seconds: 5)) == nil)
         link.failed(at: time(seconds: 10), jitter: 0)
-        #expect(link.outage(at: time(seconds: 500)) == time(seconds: 10))
+        #expect(link.outageStart(at: time(seconds: 500)) == time(seconds: 10))
         _ = link.beginConnecting(at: time(seconds: 500))
         link.connected(at: time(seconds: 500))
         // A failure shortly after the recovery belongs to the same outage.
         link.failed(at: time(seconds: 520), jitter: 0)
         _ = link.beginConnecting(at: time(seconds: 530))
         link.connected(at: time(seconds: 530))
-        #expect(link.outage(at: time(seconds: 589)) == time(seconds: 10))
-        #expect(link.outage(at: time(seconds: 591)) == nil)
+        #expect(link.outageStart(at: time(seconds: 589)) == time(seconds: 10))
+        #expect(link.outageStart(at: time(seconds: 591)) == nil)
     }
 }

@@ -44,6 +44,7 @@ final class ClusterCollector: Sendable {
                 continuation.resume(returning: fresh)
                 return
             }
+            // The first waiter starts the collection, whose result resumes all waiters.
             guard isFirstWaiter else { return }
 
             let task = cluster.tasks.start {
@@ -104,7 +105,11 @@ final class ClusterCollector: Sendable {
             return elapsed / .seconds(1)
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
-            let departedSeconds = member.status.isPresent ? nil : seconds(since: member.since) ?? .max
+            var departedSeconds: Int?
+            if !member.status.isPresent {
+                // A departure at an unknown time counts as too old to list.
+                departedSeconds = seconds(since: member.since) ?? .max
+            }
             if let departedSeconds, departedSeconds > ClusterStatus.departedSecondsMax {
                 return nil
             }

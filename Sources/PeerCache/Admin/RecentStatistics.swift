@@ -46,6 +46,7 @@ final class RecentStatistics: Sendable {
         /// The time at which each cache's reads became slower than its loads, by cache index. The comparison uses one-minute averages.
         var slowerThanLoaderSince: [Int: MonotonicTime] = [:]
         var startedAt: MonotonicTime?
+        /// The current placement digest, and when it was first seen.
         var digest: (value: UInt64, since: MonotonicTime)?
         var cachedJSON: (bytes: [UInt8], createdAt: MonotonicTime)?
 
@@ -165,7 +166,7 @@ final class RecentStatistics: Sendable {
         let before = history.samples.first
         // Without an earlier sample, all differences are zero.
         let baseline = before ?? now
-        let window = max(1, (now.takenAt - baseline.takenAt).seconds)
+        let windowSeconds = max(1, (now.takenAt - baseline.takenAt).seconds)
         let loopDelays = zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }
         let record = routing.view?.member(routing.me)?.record
         let memory = stats.memory
@@ -203,13 +204,13 @@ final class RecentStatistics: Sendable {
             loadersRunning: stats.loadersRunning,
             regions: stats.regions.map(PeerStatus.Region.init),
             residentBytes: ProcessStatistics.currentResidentBytes,
-            window: window,
-            processor: before.map { (now.cpuSeconds - $0.cpuSeconds) / window },
+            window: windowSeconds,
+            processor: before.map { (now.cpuSeconds - $0.cpuSeconds) / windowSeconds },
             loopDelay: loopDelays.quantile(0.99, .delays).map { nanoseconds in nanoseconds / 1_000_000 },
             evictions: UInt64(max(0, now.evictions - baseline.evictions)),
             caches: selected,
             cachesLeftOut: caches.count - selected.count,
-            hotKeys: topKeys(stats, window: window),
+            hotKeys: topKeys(stats, windowSeconds: windowSeconds),
             readTrend: history.readTrend,
             loadTrend: history.loadTrend,
             hitsLostByHalf: now.missRatioEstimate.lostByHalf - baseline.missRatioEstimate.lostByHalf,
@@ -233,10 +234,10 @@ final class RecentStatistics: Sendable {
         return Array(sorted.prefix(PeerStatus.cachesMax))
     }
 
-    private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
+    private func topKeys(_ stats: PeerStatistics, windowSeconds: Double) -> [PeerStatus.HotKey] {
         // A hot key's count halves every 30 s. At a steady rate, the count therefore equals the number of reads in 43.3 s (30 s / ln 2).
         // Dividing by that period gives reads per second. The period is shorter if the peer has only just started.
-        let seconds = min(window, HotKeys.halfLifeSeconds / Self.naturalLogOfTwo)
+        let seconds = min(windowSeconds, HotKeys.halfLifeSeconds / Self.naturalLogOfTwo)
         return hotKeys.top(Self.hotKeysMax).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.descriptor.keysAreSecret else { return nil }
             return PeerStatus.HotKey(

@@ -123,8 +123,8 @@ extension EverywhereValue {
             reply.send(.everywhere(bytes, localStamp, schema: schema))
         case .behind:
             return false
-        case .same(let agrees):
-            reply.send(agrees ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
+        case .same(let isAcknowledged):
+            reply.send(isAcknowledged ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
         case .unknownMember:
             reply.reject(.abstained)
         }

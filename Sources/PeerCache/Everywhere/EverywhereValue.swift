@@ -28,6 +28,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var loadedSchema: UInt64 = 0
         /// The sequence number and the error of the last failed load.
         var failure: (number: UInt64, error: any Error)?
+        /// Whether loads have been failing since the last success. Only the first of these failures is logged.
         var hasFailed = false
         /// The tasks of the running loads, by load number.
         var tasks: [UInt64: UInt64] = [:]
@@ -71,6 +72,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// How long this instance's first load may take before readers get a value that may lack some properties.
     private static let fallbackDelay = TimeSpan.seconds(3)
+    /// The longest refresh interval, and the longest wait for the first value.
     static let year = Duration.seconds(365 * 86_400)
 
     init(
@@ -181,6 +183,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     private func advanceMachine(in state: inout State) -> [EverywhereMachine.Effect] {
+        // Until the peer has joined its cluster, load only if a caller needs the value now.
         guard cluster.lifecycle.isRunning || state.machine.hasWaitingReloads || state.urgentWaiters > 0 else { return [] }
         Self.updateMembership(cluster.routing, &state.machine)
         let effects = state.machine.step(now: cluster.clock.now())

@@ -31,6 +31,7 @@ extension ByteCache {
                 try await untyped.preconditions.prepare(key)
             }
             let keys = keys.map(untyped.descriptor.key)
+            // Complete the invalidations that this peer is still retrying, so that the transaction does not read those values.
             for key in keys where untyped.fences.pendingRemovals.covers(key, of: untyped.descriptor) {
                 _ = try await Deadline.limit(to: deadline) { try await untyped.client.remove(key) }
             }

@@ -96,6 +96,7 @@ package struct LockedKeys: Sendable {
                 }
             } else {
                 isComplete = try await acquire(keys, valueBytesMax: valueBytesMax)
+                // Start over if one of the first locks may have expired while the others were being taken.
                 if isComplete, mayHaveExpiredEarly {
                     throw Refused()
                 }
@@ -146,6 +147,7 @@ package struct LockedKeys: Sendable {
                     if let valueBytesMax, bytes > valueBytesMax {
                         throw TooLarge()
                     }
+                    // The owner may have locked only the first keys of the batch. The next request asks for the others.
                     rest = rest.dropFirst(reply.values.count)
                 }
             }

@@ -64,6 +64,7 @@ struct VoterLocks: Sendable {
             case .unanswered(.cancelled):
                 throw CancellationError()
             default:
+                // Skip this voter.
                 return ClusterClock.monotonicNow < lock.deadline
             }
         }

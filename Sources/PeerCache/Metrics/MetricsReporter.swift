@@ -20,7 +20,9 @@ final class MetricsReporter: Sendable {
     }
 
     private struct State {
+        /// The handler of each series, and the round in which the series last had a sample.
         var handlers: [Key: (handler: Handler, round: UInt64)] = [:]
+        /// The number of reports so far.
         var round: UInt64 = 0
         var timerCount = 0
     }

@@ -10,12 +10,12 @@ extension CachePeer {
     /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {
         var ticks = 0
-        var suspended = cluster.clock.suspendedTime
+        var suspendedTime = cluster.clock.suspendedTime
         while !Task.isCancelled {
             _ = cluster.clock.detectSuspension()
-            if cluster.clock.suspendedTime != suspended {
-                let before = exchange(&suspended, with: cluster.clock.suspendedTime)
-                handleSuspension(lasting: suspended - before)
+            if cluster.clock.suspendedTime != suspendedTime {
+                let before = exchange(&suspendedTime, with: cluster.clock.suspendedTime)
+                handleSuspension(lasting: suspendedTime - before)
             }
             engine.tick()
             if ticks.isMultiple(of: Self.ticksPerSecond) {

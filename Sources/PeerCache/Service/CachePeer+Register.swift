@@ -16,7 +16,10 @@ extension CachePeer {
     private func findOrCreate(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         var index = CacheIndex(0)
         var failure: PeerCacheError?
-        let needsNewCache = engine.caches[name].map { types.replaces($0.descriptor.types) } ?? true
+        var needsNewCache = true
+        if let existing = engine.caches[name] {
+            needsNewCache = types.replaces(existing.descriptor.types)
+        }
         if needsNewCache {
             // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
             do throws(PeerCacheError) {

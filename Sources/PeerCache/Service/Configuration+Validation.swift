@@ -149,7 +149,6 @@ extension CachePeerConfiguration {
                 "use 1 s...24 h, or nil"
             )
         }
-
     }
 
     private func validateEventLoopGroup() throws(PeerCacheError) {
@@ -159,7 +158,6 @@ extension CachePeerConfiguration {
             "a \(type(of: eventLoopGroup))",
             "use a MultiThreadedEventLoopGroup of NIOPosix"
         )
-
     }
 
     // MARK: Deriving the components' settings

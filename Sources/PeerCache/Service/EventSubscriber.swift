@@ -8,22 +8,22 @@ final class EventSubscriber: Sendable {
     private static let bufferCapacity = 1024
 
     private struct State {
-        /// The buffered events, oldest first. The events before index `first` have already been delivered.
+        /// The buffered events, oldest first. The events before index `readIndex` have already been delivered.
         var events: [PeerEvent] = []
-        var first = 0
+        var readIndex = 0
         /// The readers that are waiting for an event. There is usually at most one.
         var readers: [Reader] = []
         var isFinished = false
 
         /// Removes and returns the oldest undelivered event.
         mutating func popEvent() -> PeerEvent? {
-            guard first < events.count else { return nil }
-            let event = events[first]
-            first += 1
+            guard readIndex < events.count else { return nil }
+            let event = events[readIndex]
+            readIndex += 1
             // Compact the buffer once more than half of it has been read, which keeps the amortized cost per event constant.
-            if first * 2 > events.count {
-                events.removeFirst(first)
-                first = 0
+            if readIndex * 2 > events.count {
+                events.removeFirst(readIndex)
+                readIndex = 0
             }
             return event
         }
@@ -42,7 +42,7 @@ final class EventSubscriber: Sendable {
             if !state.readers.isEmpty {
                 return (true, state.readers.removeFirst())
             }
-            guard state.events.count - state.first < Self.bufferCapacity else {
+            guard state.events.count - state.readIndex < Self.bufferCapacity else {
                 return (false, nil)
             }
             state.events.append(event)
@@ -57,10 +57,10 @@ final class EventSubscriber: Sendable {
         let reader: Reader? = state.withLock { state in
             state.events = events
             guard !state.readers.isEmpty else {
-                state.first = 0
+                state.readIndex = 0
                 return nil
             }
-            state.first = 1
+            state.readIndex = 1
             return state.readers.removeFirst()
         }
         reader?.resume(returning: events.first)
