@@ -5,7 +5,7 @@ internal import PeerCacheEngine
 /// Only calls within one peer are compared, because settings differ between peers during a deploy.
 final class FirstSettings: Sendable {
     /// The first settings of each name.
-    private let settingsByName = Lock<[String: String]>([:])
+    private let settingsByName = NamedStates<String>()
     private let warningLog = LogThrottle<String>()
     private let warning: String
 
@@ -15,11 +15,7 @@ final class FirstSettings: Sendable {
 
     /// Compares a description of all settings with the first description for this name.
     func check(_ settings: String, name: String, logger: Logger) {
-        let first = settingsByName.withLock { settingsByName in
-            let first = settingsByName[name] ?? settings
-            settingsByName[name] = first
-            return first
-        }
+        let first = settingsByName.state(named: name) { settings }
         guard settings != first else { return }
         guard warningLog.admits(name) else { return }
         logger.warning(
