@@ -1,15 +1,5 @@
 internal import PeerCacheEngine
 
-/// The arguments with which the application created a singleton.
-struct SingletonSettings: Equatable, Sendable {
-    /// The default is short, because work that ends only when it is cancelled delays every shutdown by this long.
-    static let defaultShutdownTimeout = Duration.seconds(2)
-    static let shutdownTimeoutMax = Duration.seconds(3600)
-
-    let requiresMajority: Bool
-    let shutdownTimeout: Duration
-}
-
 /// The state that all singletons with one name share within a peer. It holds their metrics, and warns about mistakes in their setup.
 final class SingletonStatus: Sendable {
     /// How long the peer runs before it reports a singleton that was never run. The peer ticks ten times per second.
