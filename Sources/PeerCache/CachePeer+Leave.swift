@@ -68,16 +68,21 @@ extension CachePeer {
                 await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
             } else {
                 let successorDeadline = min(deadline, ClusterClock.monotonicNow + Self.successorTimeout)
-                guard await cluster.changes.wait(until: successorDeadline, for: { isDone() || hasSuccessor() }) else { break }
+                let hasChanged = await cluster.changes.wait(until: successorDeadline) { isDone() || hasSuccessor() }
+                guard hasChanged else { break }
             }
         }
+        // Without a successor, as when the whole cluster stops, no handoff was possible, so none has failed.
         return isDone() || !hasSuccessor()
     }
 
     /// Returns whether any peer might still fetch this leaving peer's data. Members that were declared dead count, because they may return.
     /// - Parameter others: The other peers that held slots when this peer began to leave.
     static func mayHaveSuccessor(_ view: MembershipView?, _ others: [PeerID]) -> Bool {
-        guard let view, !view.placed.contains(where: { $0.id != view.me }) else { return true }
+        guard let view else { return true }
+        if view.placed.contains(where: { $0.id != view.me }) {
+            return true
+        }
         return others.contains { peer in
             guard let status = view.member(peer)?.status else { return true }
             return !status.isPresent && status != .left

@@ -14,8 +14,9 @@ struct RegionHealth {
     private(set) var nextTryAt = WallTime.distantPast
     /// The time of the last response, or `nil` if there has been none.
     private(set) var respondedAt: WallTime?
-    /// When the first request failed, and whether a warning has been logged. These are used only while the region has never responded.
+    /// When the first request failed. This is used only while the region has never responded.
     private var failingSince: WallTime?
+    /// Whether a warning has been logged that the region has never responded.
     private var isReported = false
     /// The duration and end time of the most recent outage. Only outages of several seconds count.
     private var lastOutage: (length: TimeSpan, ended: WallTime) = (.zero, .distantPast)

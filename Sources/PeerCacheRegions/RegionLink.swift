@@ -40,6 +40,7 @@ package final class RegionLink: Sendable {
     /// a slot changes owners.
     private static let valueAttemptsMax = 40
 
+    /// The maximum number of batches in flight while the region is up.
     private static let batchesInFlightMax = 1024
     /// No further batch is sent while the batches in flight contain this many keys.
     private static let keysInFlightMax = 4096

@@ -25,8 +25,7 @@ extension CachePeer {
             let status = await self.clusterStatus()
             for finding in status.advice(without: status.silenced) {
                 guard let advice = finding.advice else { continue }
-                let isNew = self.metrics.loggedAdvice.withLock { $0.insert(finding.title).inserted }
-                guard isNew else { continue }
+                guard self.metrics.adviceLog.admits(finding.title) else { continue }
                 self.logger.notice(
                     "\(finding.title). \(finding.detail) \(finding.remedy)",
                     metadata: [LogKey.reason.rawValue: "to silence this: silencedAdvice = [.\(advice.rawValue)]"]

@@ -29,6 +29,7 @@ struct OwnerLocks {
             guard var versioned = await cache.owner.readForUpdate(at: key, updateLock: lock?.token ?? KeyLock.noToken) else { break }
             if let value = versioned.found?.bytes {
                 let count = byteCount(value)
+                // A count of zero means that the caller wants only the metadata.
                 if count == 0 {
                     versioned.found?.bytes = ByteBuffer()
                 }

@@ -11,8 +11,8 @@ final class PeerMetrics: Sendable {
     let loopProbe = LoopProbe()
     let recent: RecentStatistics
     let redisPorts = RedisPortMonitor()
-    /// The titles of the advice that has already been logged.
-    let loggedAdvice = Lock<Set<String>>([])
+    /// Admits each piece of advice once, by its title.
+    let adviceLog = LogThrottle<String>()
     let collector: ClusterCollector
     let adminServer = Lock<AdminServer?>(nil)
 

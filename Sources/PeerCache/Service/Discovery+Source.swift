@@ -41,8 +41,9 @@ extension CachePeerConfiguration.Discovery {
                 let texts = try await source.peers()
                 let addresses = texts.compactMap { PeerAddress($0) }
                 let found = try await AddressResolver.addresses(of: addresses)
-                guard let text = texts.first(where: { PeerAddress($0) == nil }) else { return found }
-                var error = AddressResolutionError(host: text, reason: "use \"host:port\"", isNameUnknown: false)
+                guard let invalid = texts.first(where: { PeerAddress($0) == nil }) else { return found }
+                // Report the invalid entry, but pass the valid addresses along with the error.
+                var error = AddressResolutionError(host: invalid, reason: "use \"host:port\"", isNameUnknown: false)
                 error.found = found
                 throw error
             }

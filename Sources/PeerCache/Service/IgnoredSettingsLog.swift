@@ -6,9 +6,10 @@ final class IgnoredSettingsLog: Sendable {
     private static let internalPrefix = "peercache."
 
     /// Each cache is reported only once, because an application may register it for every request.
-    private let reportedNames = Lock<Set<String>>([])
+    private let throttle = LogThrottle<String>()
 
     func check(_ options: CacheOptions, loader: ErasedLoader?, against cache: UntypedCache, logger: Logger) {
+        // A call without a loader or options only asks for the existing cache.
         let isLookup = loader == nil && options == CacheOptions()
         guard !isLookup, !cache.name.hasPrefix(Self.internalPrefix), let existing = cache.descriptor.options as? CacheOptions else {
             return
@@ -23,8 +24,7 @@ final class IgnoredSettingsLog: Sendable {
         }
         let isLoaderIgnored = loader != nil && loader?.batchSize != cache.descriptor.loader?.batchSize
         guard requested != existing || isLoaderIgnored else { return }
-        let isFirstReport = reportedNames.withLock { $0.insert(cache.name).inserted }
-        guard isFirstReport else { return }
+        guard throttle.admits(cache.name) else { return }
 
         var ignored = Self.differences(requested, existing)
         if isLoaderIgnored {

@@ -35,6 +35,7 @@ public final class SingletonLease: Sendable {
     /// lease can appear valid after such a pause.
     public var isHeld: Bool { ClusterClock.continuousNow < validUntil.load(ordering: .relaxed) }
 
+    /// Extends the lease. A lease that has lapsed stays invalid, because its work may already have been cancelled.
     func renewed(requestedAt: MonotonicTime) {
         if isHeld {
             validUntil.store(requestedAt + Self.validity, ordering: .relaxed)

@@ -22,7 +22,7 @@ final class SingletonStatus: Sendable {
     private let firstSettings: SingletonSettings
     private let logger: Logger
     private let usage = Lock(Usage.neverRun(ticks: 0))
-    private let loggedWarnings = Lock<Set<SingletonWarning>>([])
+    private let warningLog = LogThrottle<SingletonWarning>()
 
     init(name: String, settings: SingletonSettings, logger: Logger) {
         self.name = name
@@ -59,8 +59,7 @@ final class SingletonStatus: Sendable {
     }
 
     func warnOnce(_ warning: SingletonWarning) {
-        let isFirst = loggedWarnings.withLock { $0.insert(warning).inserted }
-        guard isFirst else { return }
+        guard warningLog.admits(warning) else { return }
         logger.warning(warning.message, metadata: [LogKey.name.rawValue: "\(name)"])
     }
 }

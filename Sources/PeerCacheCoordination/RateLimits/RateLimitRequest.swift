@@ -44,7 +44,8 @@ extension RateLimitRequest {
         let period = UInt64(period.milliseconds)
         let start = lastSeen.start.milliseconds
         let fields = (limit.bigEndian, period.bigEndian, cost.bigEndian, refund.bigEndian, start.bigEndian, lastSeen.count.bigEndian)
-        let size = isRefund || lastSeen.count > 0 ? Self.fullSize : Self.shortSize
+        let needsAllFields = isRefund || lastSeen.count > 0
+        let size = needsAllFields ? Self.fullSize : Self.shortSize
         return withUnsafeBytes(of: fields) { Array($0.prefix(size)) }
     }
 }

@@ -28,6 +28,7 @@ struct KeySpace: Sendable {
         guard let index = states.index(forKey: key) else {
             throw .missing(key)
         }
+        // Save the key's state at its first access. Without a savepoint, the assignment does nothing.
         if savepoint?[key] == nil {
             savepoint?[key] = states.values[index]
         }

@@ -26,6 +26,7 @@ struct ScanOptions: Sendable {
             } else if arguments.has("MATCH", at: index), let valueIndex = rest.popFirst() {
                 glob = try KeyListing.pattern(arguments, at: valueIndex)
             } else if arguments.has("COUNT", at: index), let valueIndex = rest.popFirst() {
+                // The count is only a hint, so it is validated and then ignored.
                 guard let count = arguments.integer(valueIndex) else { throw .notInteger }
                 guard count > 0 else { throw .syntax }
             } else if subject == .keys, arguments.has("TYPE", at: index), let valueIndex = rest.popFirst() {
