@@ -21,7 +21,11 @@ struct VoterQuorum: Sendable {
         return [cluster.me] + voterIDs.filter { $0 != cluster.me }
     }
 
-    private var quorumDeadline: MonotonicTime { ClusterClock.monotonicNow + cluster.defaultTimeout.span }
+    /// One request timeout from now, unless the enclosing call has less time left, for example because it has waited for the peer to start.
+    private var quorumDeadline: MonotonicTime {
+        let now = ClusterClock.monotonicNow
+        return now + RequestTimeout(cluster.makeDeadline()).timeout(at: now)
+    }
 
     /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
     private func withQuorumRetries<Result>(

@@ -47,6 +47,34 @@ import PeerCacheTestTraits
         }
     }
 
+    /// The durations are in simulated time.
+    @Test(arguments: ["get", "set", "remove"]) func waitForStartingPeerSpendsTheDeadline(call: String) async throws {
+        try await withStrictCluster(of: 3) { peers, caches in
+            for other in peers.prefix(2) {
+                try peers[2].setLink(to: other, isBlocked: true)
+            }
+            let timeout = peers[2].cluster.callTimeout
+            peers[2].cluster.lifecycle.setJoined(false)
+            let start = ClusterClock.monotonicNow
+            let joining = Task {
+                try await ClusterClock.sleep(for: (timeout - .milliseconds(100)).duration)
+                peers[2].cluster.lifecycle.setJoined(true)
+            }
+            await #expect(throws: PeerCacheError.self) {
+                switch call {
+                case "get":
+                    _ = try await caches[2].get(1)
+                case "set":
+                    try await caches[2].set(1, "new")
+                default:
+                    try await caches[2].remove(1)
+                }
+            }
+            #expect(ClusterClock.monotonicNow - start < timeout + .milliseconds(500))
+            try await joining.value
+        }
+    }
+
     /// A peer without a quorum runs the loader itself, and does not hear of the removals that the majority confirms meanwhile.
     @Test func readDoesNotShareALocalLoadFromBeforeARemoval() async throws {
         let source = Source()
