@@ -95,6 +95,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
     var regions: [String] { features == [.regions] ? ["eu", "us"] : [""] }
 
     package var description: String {
-        "seed \(seed): \(instanceCount) instances, \(copies) copies, \(features.map(\.rawValue)), \(episodes.map(\.rawValue))"
+        let cluster = "\(instanceCount) instances, \(copies) copies, clocks within \(clockSkewMax.millisecondsText)"
+        return "seed \(seed): \(cluster), \(features.map(\.rawValue)), \(episodes.map(\.rawValue))"
     }
 }

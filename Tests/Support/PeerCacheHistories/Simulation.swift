@@ -24,7 +24,7 @@ package struct Simulation: Sendable {
     ///   - report: Receives the result. The simulated processes are still frozen in memory when it is called.
     package static func run(_ scenario: Scenario, isTracing: Bool, report: @Sendable (HistoryReport) -> Void) async throws {
         try await TestRuntime.run(seed: scenario.seed) { runtime in
-            let recorder = Recorder(runtime: runtime, toleratesFailure: scenario.instanceCount >= 3, isTracing: isTracing)
+            let recorder = Recorder(runtime: runtime, scenario: scenario, isTracing: isTracing)
             report(await Simulation(scenario, recorder).run())
         }
     }

@@ -8,6 +8,8 @@ package struct Freshness: Sendable {
         /// Whether a read returns nil after this change.
         package let isRemoval: Bool
         package let call: Call
+        /// Whether a load of the key began so shortly before the change that two wall clocks may disagree on their order.
+        package var followsLoadClosely = false
 
         package init(version: Int, isRemoval: Bool = false, call: Call) {
             self.version = version
@@ -52,8 +54,8 @@ package struct Freshness: Sendable {
     package var recoveryTime = Duration.seconds(2)
     /// Whether the instance that made a change never reads an older version, as `invalidate` promises.
     package var writerSeesChange = false
-    /// Whether an earlier change is allowed to win over the given one.
-    package var mayBeOvertaken: @Sendable (Call) -> Bool = { _ in false }
+    /// Whether the instances' wall clocks always decide between a load and a change. Otherwise, they decide only when two groups merge.
+    package var isOrderedByWallClocks = false
 
     package init(_ faultTolerance: FaultTolerance) {
         self.faultTolerance = faultTolerance
@@ -72,7 +74,9 @@ package struct Freshness: Sendable {
         }
         guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
         let missed = changes.reversed().prefix { $0.version > seen }
-        guard let binding = missed.first(where: { binds($0.call, read, in: history) }) else { return nil }
+        guard let binding = missed.first(where: { binds($0.call, read, in: history) && !mayLoseToLoad($0, in: history) }) else {
+            return nil
+        }
         let result = version.map { "version \($0)" } ?? "nil"
         return "A read returned \(result): \(read). Version \(binding.version) was confirmed earlier: \(binding.call)"
     }
@@ -93,9 +97,12 @@ package struct Freshness: Sendable {
         return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
     }
 
+    private func mayLoseToLoad(_ change: Change, in history: History) -> Bool {
+        change.followsLoadClosely && (isOrderedByWallClocks || history.ranInSeparateCluster(change.call))
+    }
+
     private func binds(_ change: Call, _ read: Call, in history: History) -> Bool {
         guard change.outcome == .succeeded, change.end < read.start else { return false }
-        guard !mayBeOvertaken(change) else { return false }
         if writerSeesChange, change.instance == read.instance, !history.ranInSeparateCluster(change) {
             return true
         }

@@ -208,7 +208,8 @@ struct EpisodePlayer {
     private func startWithoutDiscovery() async {
         let victim = deployment.startInstance(in: region, phase: .searching)
         addVictim(victim)
-        await recorder.sleep(for: drawOutage())
+        // Leave time for a lookup to succeed within the ten seconds that a peer searches.
+        await recorder.sleep(upTo: .seconds(8))
         victim.enter(.serving)
     }
 

@@ -25,7 +25,7 @@ package struct Episode: Sendable, CustomStringConvertible {
         case firewall
         /// An instance is cut off until it has resumed as a separate cluster.
         case longPartition
-        /// An instance starts while its discovery fails, so it must keep searching for its cluster.
+        /// An instance starts while its discovery fails, and finds its cluster before its search ends.
         case failingDiscovery
         /// An instance starts without knowing of the others, founds its own cluster, and merges later.
         case loneStart
@@ -56,8 +56,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         self.start = start
     }
 
-    package func overlaps(_ call: Call, margin: Duration = .zero) -> Bool {
-        start <= call.end + margin && call.start <= recoveredAt + margin
+    package func overlaps(_ call: Call) -> Bool {
+        start <= call.end && call.start <= recoveredAt
     }
 
     package var description: String {

@@ -10,14 +10,16 @@ final class Recorder: Sendable {
 
     let runtime: TestRuntime
     let isTracing: Bool
+    let clockSkewMax: Duration
     private let startNanoseconds: Int64
     private let record: Lock<History>
 
-    init(runtime: TestRuntime, toleratesFailure: Bool, isTracing: Bool) {
+    init(runtime: TestRuntime, scenario: Scenario, isTracing: Bool) {
         self.runtime = runtime
         self.isTracing = isTracing
+        clockSkewMax = scenario.clockSkewMax
         startNanoseconds = runtime.monotonicNanoseconds
-        record = Lock(History(toleratesFailure: toleratesFailure))
+        record = Lock(History(toleratesFailure: scenario.instanceCount >= 3))
     }
 
     var history: History { record.withLock { $0 } }

@@ -15,6 +15,8 @@ final class RateLimits: Workload {
     private static let keysPerRound = 4
     /// An owner replicates a count without waiting, so a fault can lose the requests of this period.
     private static let replicationTime = Duration.milliseconds(200)
+    /// An instance that could not reach an owner counts on its own for a while before it tries again.
+    private static let localCountingTime = Duration.seconds(2)
 
     private let recorder: Recorder
     private let state = Lock(State())
@@ -60,7 +62,10 @@ final class RateLimits: Workload {
     /// A fault between two calls must not change the count. During a fault, each instance may allow the limit once more.
     private func allowedCounts(of calls: [Call], in history: History) -> ClosedRange<Int> {
         let isDisturbed = calls.contains { call in
-            !history.isUndisturbed(call) || history.faults.contains { $0.overlaps(call, margin: Self.replicationTime) }
+            let isNearFault = history.faults.contains { fault in
+                fault.start <= call.end + Self.replicationTime && call.start <= fault.recoveredAt + Self.localCountingTime
+            }
+            return isNearFault || !history.isUndisturbed(call)
         }
         if isDisturbed || history.mayLoseData(from: calls[0].start, to: calls[calls.count - 1].end) {
             return 0...Self.limit * (history.lifetimes.count + 1)

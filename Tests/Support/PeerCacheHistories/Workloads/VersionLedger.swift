@@ -20,7 +20,11 @@ final class VersionLedger: Sendable {
     private struct State {
         var changes: [Int: [Change]] = [:]
         var reads: [Read] = []
+        var queryStarts: [Int: [SimulatedTime]] = [:]
     }
+
+    /// The clocks that order a load and a change count whole milliseconds.
+    private static let clockResolution = Duration.milliseconds(2)
 
     private let recorder: Recorder
     private let state = Lock(State())
@@ -38,6 +42,7 @@ final class VersionLedger: Sendable {
 
     /// Reads a version as a loader does. Some queries are slow, so that changes and faults overtake them, and some fail.
     func query(_ key: Int) async throws -> Int {
+        state.withLock { $0.queryStarts[key, default: []].append(recorder.now) }
         await recorder.sleep(upTo: .milliseconds(2))
         let version = version(of: key)
         await recorder.sleep(upTo: recorder.oneIn(8) ? .milliseconds(600) : .milliseconds(5))
@@ -88,7 +93,14 @@ final class VersionLedger: Sendable {
     func violations(of freshness: Freshness, in history: History, until end: SimulatedTime = .never) -> [String] {
         let state = state.withLock { $0 }
         let changes = state.changes.mapValues { changes in
-            changes.map { Freshness.Change(version: $0.version, isRemoval: $0.isRemoval, call: history.calls[$0.call]) }
+            changes.map { change in
+                let call = history.calls[change.call]
+                var checked = Freshness.Change(version: change.version, isRemoval: change.isRemoval, call: call)
+                checked.followsLoadClosely = state.queryStarts[call.key, default: []].contains { start in
+                    start <= call.start && call.start <= start + recorder.clockSkewMax + Self.clockResolution
+                }
+                return checked
+            }
         }
         let reads = state.reads.filter { history.calls[$0.call].end <= end }
         return reads.compactMap { read in

@@ -49,7 +49,7 @@ extension Scenario {
         case .dependencies:
             [DerivedValues(copies: copies, recorder)]
         case .everywhere:
-            [EverywhereValue(clockSkewMax: clockSkewMax, recorder)]
+            [EverywhereValue(recorder)]
         case .rateLimits:
             [RateLimits(recorder)]
         case .singletons:
