@@ -10,21 +10,21 @@ struct ListGroups {
     /// For each element of ``lists``, the position of the previous list with the same fingerprint.
     private var collisions: [Int?] = []
 
-    mutating func add(_ open: borrowing OpenLists, _ slot: Slot) {
-        open.lists.withUnsafeBufferPointer { open in
-            for index in open.indices {
-                let hash = open[index].fingerprint
-                let first = positions[hash]
-                var candidate = first
-                while let position = candidate, lists[position].list != open[index] {
+    mutating func add(_ openLists: borrowing OpenLists, _ slot: Slot) {
+        openLists.lists.withUnsafeBufferPointer { slotLists in
+            for index in slotLists.indices {
+                let hash = slotLists[index].fingerprint
+                let chainHead = positions[hash]
+                var candidate = chainHead
+                while let position = candidate, lists[position].list != slotLists[index] {
                     candidate = collisions[position]
                 }
                 if let candidate {
                     lists[candidate].slots.append(slot)
                 } else {
                     positions[hash] = lists.count
-                    collisions.append(first)
-                    lists.append(OpenList(list: open[index], slots: [slot]))
+                    collisions.append(chainHead)
+                    lists.append(OpenList(list: slotLists[index], slots: [slot]))
                 }
             }
         }

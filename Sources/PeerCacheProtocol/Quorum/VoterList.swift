@@ -62,6 +62,9 @@ package struct VoterList: Hashable, Sendable {
         hasher.combine(fingerprint)
     }
 
+    /// Whether the reporter has itself switched to a placement with these voters, and has not merely heard of the list.
+    var wasAdopted: Bool { adoptedAt > .zero }
+
     /// Whether the list is known to be older than this clock reading.
     func precedes(_ clock: ClockReading) -> Bool {
         since != .zero && since < clock

@@ -4,117 +4,32 @@ internal import PeerCacheCore
 extension VoterMachine {
     /// What this peer must do before it can vote on a slot.
     enum Decision {
+        /// Too few former voters have responded.
         case wait
         /// None of the earlier voter lists has a completed write, so there is nothing to fetch.
         case noEarlierVotes
         /// Enough voters have left every relevant list. If there are no peers to fetch from, the local data is sufficient.
+        ///
+        /// After a *full merge*, this peer has every earlier write itself (``VoterMachine/fullyMergedSlots``). The merge is not full if
+        /// this peer skips a fetch because it was one of the former voters. Some writes may then be only on the other voters.
         case fetch([PeerID], isFullMerge: Bool)
     }
 
-    /// The votes that may be used to put the voter lists in order.
-    private enum CountedVotes {
-        /// Only each peer's most recent vote in a list counts.
-        case mostRecent
-        case all
+    /// What one open list requires of this peer.
+    private enum ListRequirement {
+        /// The list has no completed write that could be missing from the newer lists.
+        case skip
+        /// Too few voters have left the list, so it may still complete writes.
+        case wait
+        case merge(ListMerge)
     }
 
-    /// A vote whose time is known.
-    private struct TimedVote {
-        let peer: PeerID
-        let clock: ClockReading
-        /// Whether this is the last placement under which the peer voted in the list.
-        let isMostRecent: Bool
-    }
-
-    /// The peers that voted under one placement. Several placements can have the same voter list.
-    private struct PlacementVotes {
-        let placement: UInt64
-        var voters: [PeerID] = []
-        var timedVotes: [TimedVote] = []
-    }
-
-    /// The placements under which Q peers of a list have voted.
-    private struct QuorumVotes {
-        var placements: [UInt64] = []
-        /// The latest clock reading such that Q peers of one placement all voted at or after it, or zero if no times are known.
-        var latestClock = ClockReading.zero
-        /// The Q peers that voted at or after `latestClock`.
-        var witnesses: [PeerID] = []
-
-        /// Whether these votes show that newer lists have replaced this list.
-        func supersede(_ list: VoterList) -> Bool {
-            if list.precedes(latestClock) {
-                return true
-            }
-            return !list.closingPlacements.isEmpty && list.closingPlacements.allSatisfy(placements.contains)
-        }
-    }
-
-    /// A summary of the responses from one list's voters.
-    private struct ListSummary {
-        /// The voters that have left the list, and still have the data that they stored while they were in it.
-        var left: [PeerID] = []
-        var nonVoterCount = 0
-        /// The peers in `left` that did vote, grouped by placement.
-        var voted: [PlacementVotes] = []
-        /// The number of voters that have left the list and discarded the slot, because a newer list of voters has taken over.
-        var discardedCount = 0
-
-        /// Adds the votes that a peer has reported for this list.
-        mutating func addVotes(of peer: PeerID, in reported: VoterList) {
-            let isTimed = reported.votedAt.count == reported.votedPlacements.count
-            for (index, placement) in reported.votedPlacements.enumerated() {
-                let position = voted.firstIndex { $0.placement == placement } ?? voted.count
-                if position == voted.count {
-                    voted.append(PlacementVotes(placement: placement))
-                }
-                voted[position].voters.append(peer)
-
-                guard isTimed, reported.votedAt[index] > .zero else { continue }
-                let isMostRecent = index == reported.votedPlacements.count - 1
-                voted[position].timedVotes.append(TimedVote(peer: peer, clock: reported.votedAt[index], isMostRecent: isMostRecent))
-            }
-        }
-
-        /// Returns the groups of peers whose data must be merged. Each group together has the writes that completed under one placement.
-        func sourceGroups(quorum: Int) -> [[PeerID]] {
-            let votedQuorums = voted.filter { $0.voters.count >= quorum }.map(\.voters)
-            return votedQuorums.isEmpty ? [left] : votedQuorums
-        }
-    }
-
-    private func summary(of list: VoterList, _ slot: Slot) -> ListSummary {
-        var summary = ListSummary()
-        for peer in list.voters {
-            let reported: VoterList?
-            let discardedAt: ClockReading
-            if peer == me {
-                reported = list
-                discardedAt = self.discardedAt[slot.index]
-            } else {
-                guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
-                reported = peerState.reportedList(matching: list, for: slot)
-                discardedAt = peerState.discardedAt(slot)
-            }
-
-            let joinedAt = reported?.adoptedAt ?? .zero
-            if discardedAt > joinedAt {
-                // The peer's discard time is later than the time at which it joined this list. A real discard also drops the list. So if
-                // the peer still reports the list, ``SlotsSince`` has only rounded the discard time up, and the peer is not counted.
-                if joinedAt == .zero {
-                    summary.discardedCount += 1
-                }
-                continue
-            }
-
-            summary.left.append(peer)
-            if let reported, !reported.votedPlacements.isEmpty {
-                summary.addVotes(of: peer, in: reported)
-            } else {
-                summary.nonVoterCount += 1
-            }
-        }
-        return summary
+    /// How this peer obtains the completed writes of one list.
+    private struct ListMerge {
+        /// The peers whose data must be merged. They may include this peer, duplicates and peers that have no data.
+        var sources: [PeerID] = []
+        /// Whether this peer skips the fetch from some group of voters, because it belongs to that group.
+        var reliesOnLocalData = false
     }
 
     /// Decides whether enough voters have left each old voter list, and which peers to fetch the slot from. The goal is to find every
@@ -143,67 +58,70 @@ extension VoterMachine {
     }
 
     private func decide(_ slot: Slot, counting counted: CountedVotes) -> Decision {
-        let open = lists[slot.index].lists
-        let summaries = open.map { summary(of: $0, slot) }
-        let votes = quorumVotes(in: open, summaries, counting: counted)
+        let openLists = lists[slot.index].lists
+        let summaries = openLists.map { summary(of: $0, in: slot) }
+        let votes = quorumVotes(in: openLists, summaries: summaries, counting: counted)
         let currentQuorum = quorumSizes.sealQuorum(of: voters(slot).count)
 
-        var fetchFrom: [PeerID] = []
-        var isFullMerge = true
-        var mayHaveWrites = false
-        for (list, summary) in zip(open, summaries) {
-            let quorum = quorum(list)
-            if summary.nonVoterCount >= quorum || votes.supersede(list) {
+        var merges: [ListMerge] = []
+        for (list, summary) in zip(openLists, summaries) {
+            switch requirement(of: list, summary: summary, votes: votes, currentQuorum: currentQuorum) {
+            case .skip:
                 continue
-            }
-            guard summary.left.count + summary.discardedCount >= quorum else { return .wait }
-
-            mayHaveWrites = true
-            for peers in summary.sourceGroups(quorum: quorum) {
-                // If this peer is one of the Q voters, it can skip the fetch, unless the current list has a smaller Q than the old list.
-                // Suppose that Q shrinks from 3 to 2, and only one of the three old voters has a certain write. A future voter consults
-                // just two current voters, so it could miss that write. The fetch prevents this by copying the write to this peer.
-                if peers.contains(me), quorum <= currentQuorum {
-                    isFullMerge = false
-                } else {
-                    addSources(peers.prefix(quorum), of: slot, to: &fetchFrom)
-                }
+            case .wait:
+                return .wait
+            case .merge(let merge):
+                merges.append(merge)
             }
         }
 
-        if counted == .all, !votes.witnesses.isEmpty {
-            mayHaveWrites = true
-            addSources(votes.witnesses[...], of: slot, to: &fetchFrom)
+        // If earlier votes were counted too, the witnesses supply the writes of any forgotten list.
+        let witnesses = counted == .all ? votes.witnesses : []
+        if merges.isEmpty, witnesses.isEmpty {
+            return .noEarlierVotes
         }
-        return mayHaveWrites ? .fetch(fetchFrom, isFullMerge: isFullMerge) : .noEarlierVotes
+        let candidates = merges.flatMap(\.sources) + witnesses
+        let reliesOnLocalData = merges.contains(where: \.reliesOnLocalData)
+        return .fetch(otherPeersWithData(among: candidates, for: slot), isFullMerge: !reliesOnLocalData)
     }
 
-    private func quorumVotes(in open: [VoterList], _ summaries: [ListSummary], counting counted: CountedVotes) -> QuorumVotes {
-        var votes = QuorumVotes()
-        for (list, summary) in zip(open, summaries) {
-            let quorum = quorum(list)
-            for voted in summary.voted where voted.voters.count >= quorum {
-                votes.placements.append(voted.placement)
+    /// - Parameter currentQuorum: The Q of the slot's voter list under the current placement.
+    private func requirement(of list: VoterList, summary: ListSummary, votes: QuorumVotes, currentQuorum: Int) -> ListRequirement {
+        let quorum = sealQuorum(of: list)
+        // A completed write has reached at least one of any Q peers of the list. So if Q peers have left the list without ever voting in
+        // it, no write has completed there, and none can complete later.
+        if summary.nonVoterCount >= quorum {
+            return .skip
+        }
+        if votes.proveReplacement(of: list) {
+            return .skip
+        }
+        guard summary.sealedCount >= quorum else { return .wait }
 
-                let timed = voted.timedVotes.filter { counted == .all || $0.isMostRecent }
-                guard timed.count >= quorum, let earliest = timed.map(\.clock).min() else { continue }
-                if earliest > votes.latestClock {
-                    votes.latestClock = earliest
-                    votes.witnesses = timed.prefix(quorum).map(\.peer)
-                }
+        var merge = ListMerge()
+        for group in summary.sourceGroups(quorum: quorum) {
+            // If this peer is one of the Q voters, it can skip the fetch, unless the current list has a smaller Q than the old list.
+            // Suppose that Q shrinks from 3 to 2, and only one of the three old voters has a certain write. A future voter consults
+            // just two current voters, so it could miss that write. The fetch prevents this by copying the write to this peer.
+            if group.contains(me), quorum <= currentQuorum {
+                merge.reliesOnLocalData = true
+            } else {
+                merge.sources += group.prefix(quorum)
             }
         }
-        return votes
+        return .merge(merge)
     }
 
-    /// Adds the other peers that have data for the slot, without duplicates.
-    private func addSources(_ peers: ArraySlice<PeerID>, of slot: Slot, to fetchFrom: inout [PeerID]) {
-        for peer in peers where peer != me && !fetchFrom.contains(peer) {
+    /// Returns the candidates in their original order, without this peer, duplicates and peers that have no data for the slot.
+    private func otherPeersWithData(among candidates: [PeerID], for slot: Slot) -> [PeerID] {
+        var peers: [PeerID] = []
+        for peer in candidates where peer != me && !peers.contains(peer) {
             let isEmpty = responses[peer]?.empty.contains(slot) ?? false
             if !isEmpty {
-                fetchFrom.append(peer)
+                peers.append(peer)
             }
         }
+        return peers
     }
 
     /// Tells the other peers when the slot's most recent vote was cast, by sealing them again if they do not know yet. Future voters need
@@ -213,12 +131,13 @@ extension VoterMachine {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { latest, list in
             max(latest, list.votedAt.max() ?? .zero)
         }
-        since = max(since, latest)
+        placementTime = max(placementTime, latest)
         // Return early if possible, because this runs for each slot of each response.
-        guard minSince < latest else { return }
+        guard lowestPeerPlacementTime < latest else { return }
         for peer in present {
             guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
-            guard peerState.since > .zero, peerState.since < latest else { continue }
+            // Older versions of the library report no time, so sealing them again would not help.
+            guard peerState.placementTime > .zero, peerState.placementTime < latest else { continue }
             responses.change(peer) { $0.sealed.remove(slot) }
             pendingSeals.insert(slot, for: peer)
         }
@@ -232,13 +151,13 @@ extension VoterMachine {
             if mayBeSkipped {
                 return true
             }
-            let leftCount = list.voters.count { $0 == me || responses.hasSealed(slot, at: $0) }
-            return leftCount >= quorum(list)
+            let sealedCount = list.voters.count { $0 == me || responses.hasSealed(slot, at: $0) }
+            return sealedCount >= sealQuorum(of: list)
         }
     }
 
     /// Returns Q, the number of voters that must leave the list to close it.
-    private func quorum(_ list: VoterList) -> Int {
+    func sealQuorum(of list: VoterList) -> Int {
         quorumSizes.sealQuorum(of: list.voters.count)
     }
 }

@@ -74,7 +74,7 @@ extension VoterMachine {
     /// This peer records who the new voters are, so that it can tell other peers where to fetch the data. The record is needed until this
     /// peer votes on the slot again. If the slot moves on to other peers, the record is replaced when all of those peers are voting.
     private mutating func discard(_ slot: Slot, _ effects: inout [Effect]) {
-        lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
+        lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: placementTime)])
         slotsWithLists.insert(slot)
         handedOffSlots.insert(slot)
         previouslyVotedSlots.insert(slot)

@@ -21,8 +21,8 @@ extension VoterMachine {
         var voting = SlotSet()
         var bootstrappedSlots = SlotSet()
         var empty = SlotSet()
-        /// The highest ``SealResponse/since`` that the peer has sent.
-        var since = ClockReading.zero
+        /// The highest ``SealResponse/since`` that the peer has sent, or zero if it has sent none.
+        var placementTime = ClockReading.zero
         /// The times at which the peer discarded slots. Each slot's time comes from the peer's latest response about that slot.
         private var discardReports: [DiscardReport] = []
         /// The voter lists that the peer has belonged to. There may be hundreds, so they are looked up by ``VoterList/votersSum``. The
@@ -50,23 +50,23 @@ extension VoterMachine {
         }
 
         /// Records a list that the peer has belonged to. For its slots, it replaces any earlier report with the same voters.
-        mutating func record(_ open: OpenList) {
-            let sum = open.list.votersSum
+        mutating func record(_ openList: OpenList) {
+            let sum = openList.list.votersSum
             var same = reportedLists.removeValue(forKey: sum) ?? []
-            for position in same.indices where same[position].list.voters == open.list.voters {
+            for position in same.indices where same[position].list.voters == openList.list.voters {
                 // Remove the slots one by one. Most lists have few slots, so this is faster than subtracting a whole `SlotSet`.
-                for slot in open.slots {
+                for slot in openList.slots {
                     same[position].slots.remove(slot)
                 }
             }
             same.removeAll { $0.slots.isEmpty }
 
-            if let position = same.firstIndex(where: { $0.list == open.list }) {
-                for slot in open.slots {
+            if let position = same.firstIndex(where: { $0.list == openList.list }) {
+                for slot in openList.slots {
                     same[position].slots.insert(slot)
                 }
             } else {
-                same.append(ReportedList(list: open.list, slots: SlotSet(open.slots)))
+                same.append(ReportedList(list: openList.list, slots: SlotSet(openList.slots)))
             }
             reportedLists[sum] = same
         }

@@ -39,13 +39,13 @@ extension VoterMachine {
 
     /// Returns the peers to seal, which are the slot's current and former voters. If no former voters are known, returns all members.
     private func recipients(_ slot: Slot) -> [PeerID] {
-        let open = lists[slot.index].lists
-        if open.isEmpty {
+        let openLists = lists[slot.index].lists
+        if openLists.isEmpty {
             return present
         }
         let current = voters(slot)
         return present.filter { peer in
-            current.contains(peer) || open.contains { list in list.voters.contains(peer) }
+            current.contains(peer) || openLists.contains { list in list.voters.contains(peer) }
         }
     }
 
@@ -92,7 +92,7 @@ extension VoterMachine {
                     groups.add(lists[slot.index], slot)
                 }
                 let set = SlotSet(part)
-                let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: since)
+                let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: placementTime)
                 call(.seal(seal), of: peer, as: .seal(peer, set), &effects)
             }
             pendingSeals[peer] = nil
@@ -135,38 +135,38 @@ extension VoterMachine {
     private mutating func record(_ response: SealResponse, of peer: PeerID, about slots: SlotSet) {
         var peerState = responses[peer] ?? PeerResponses()
         peerState.sealed.formUnion(slots)
-        peerState.since = max(peerState.since, response.since)
+        peerState.placementTime = max(peerState.placementTime, response.since)
         peerState.voting.formUnion(response.voting.intersection(slots))
         peerState.bootstrappedSlots.formUnion(response.bootstrapped.intersection(slots))
         peerState.empty.formUnion(response.empty.intersection(slots))
         peerState.record(response.discardTimes, of: slots)
 
-        for open in response.lists where open.list.adoptedAt > .zero {
-            peerState.record(open)
-            guard let latest = open.list.votedAt.max() else { continue }
-            for slot in open.slots where slots.contains(slot) {
+        for openList in response.lists where openList.list.wasAdopted {
+            peerState.record(openList)
+            guard let latest = openList.list.votedAt.max() else { continue }
+            for slot in openList.slots where slots.contains(slot) {
                 latestVotes[slot.index] = max(latestVotes[slot.index], latest)
             }
         }
         responses[peer] = peerState
 
-        let knownTimes = responses.values.lazy.map(\.since).filter { $0 > .zero }
-        minSince = knownTimes.min() ?? .max
+        let knownTimes = responses.values.lazy.map(\.placementTime).filter { $0 > .zero }
+        lowestPeerPlacementTime = knownTimes.min() ?? .max
     }
 
     /// Adds the lists in a response to this peer's open lists. If a slot has no room for a list, the peer is sealed again later.
     private mutating func mergeLists(_ reported: [OpenList], of peer: PeerID, about slots: SlotSet) {
         var changed = SlotSet()
-        for open in reported {
-            for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
-                guard lists[slot.index].hasRoom(for: open.list, limit: configuration.listsMax) else {
+        for openList in reported {
+            for slot in openList.slots where slots.contains(slot) && !voting.contains(slot) {
+                guard lists[slot.index].hasRoom(for: openList.list, limit: configuration.listsMax) else {
                     responses.change(peer) { $0.sealed.remove(slot) }
                     pendingSeals.insert(slot, for: peer)
                     sealRetryAt[peer] = now + configuration.retryAfter
                     continue
                 }
                 slotsWithLists.insert(slot)
-                let hasChanged = lists[slot.index].merge(open.list)
+                let hasChanged = lists[slot.index].merge(openList.list)
                 if hasChanged {
                     changed.insert(slot)
                 }

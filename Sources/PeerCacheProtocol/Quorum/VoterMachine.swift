@@ -16,7 +16,7 @@ package struct VoterMachine: Sendable {
     var adoptedAt = ClockReading.zero
     /// The clock reading that this peer reports for the current placement. Future voters use it to put the placements in order. It starts
     /// at `adoptedAt`, and rises if this peer sees a higher reading in a seal or in a vote under an old placement.
-    var since = ClockReading.zero
+    var placementTime = ClockReading.zero
     /// The clock reading at which this peer most recently started voting on a slot under the current placement.
     var votedAt = ClockReading.zero
     var placementChangedAt = Instant.zero
@@ -50,8 +50,8 @@ package struct VoterMachine: Sendable {
     var responses = SortedMap<PeerID, PeerResponses>()
     /// For each slot, the clock reading of the latest vote in any response.
     var latestVotes: [ClockReading]
-    /// The lowest ``PeerResponses/since`` of all peers.
-    var minSince = ClockReading.max
+    /// The lowest ``PeerResponses/placementTime`` that any peer has reported, or `.max` if no peer has reported one.
+    var lowestPeerPlacementTime = ClockReading.max
     /// For each peer, the slots for which it still has to be sent a seal.
     var pendingSeals = SortedMap<PeerID, SlotSet>()
     /// For each peer whose last seal was unsuccessful, the earliest time for the next one.
@@ -211,7 +211,7 @@ package struct VoterMachine: Sendable {
         placement = next
         adoptedAt = now.reading
         placementChangedAt = now
-        since = adoptedAt
+        placementTime = adoptedAt
         votedAt = .zero
         resealAt = now + configuration.sealInterval
         hasStoppedWaiting = configuration.voterWaitTime <= .zero
@@ -224,7 +224,7 @@ package struct VoterMachine: Sendable {
 
         responses = SortedMap()
         latestVotes = [ClockReading](repeating: .zero, count: configuration.slotRange.upperBound)
-        minSince = .max
+        lowestPeerPlacementTime = .max
         sealRetryAt = SortedMap()
         pendingSeals = SortedMap()
 
@@ -248,7 +248,7 @@ package struct VoterMachine: Sendable {
         lists[slot.index].leave(
             voters(slot),
             adoptedAt: adoptedAt,
-            since: since,
+            since: placementTime,
             placement: placement.digest,
             votedAt: isVoting ? votedAt : nil,
             shared: &shared
@@ -267,9 +267,9 @@ package struct VoterMachine: Sendable {
         guard hasRoom(for: seal.lists) else { return nil }
 
         recordSeal(seal)
-        since = max(since, seal.since)
+        placementTime = max(placementTime, seal.since)
 
-        response.since = since
+        response.since = placementTime
         response.previouslyVoted = previouslyVotedSlots.intersection(seal.slots)
         response.empty = seal.slots.subtracting(storedSlots)
         response.bootstrapped = bootstrappedSlots.intersection(response.voting)
@@ -284,9 +284,9 @@ package struct VoterMachine: Sendable {
 
     /// Whether no slot would exceed `listsMax`. The slots on which this peer is voting do not record the lists, so they always have room.
     private func hasRoom(for reported: [OpenList]) -> Bool {
-        for open in reported {
-            for slot in open.slots where !voting.contains(slot) {
-                guard lists[slot.index].hasRoom(for: open.list, limit: configuration.listsMax) else { return false }
+        for openList in reported {
+            for slot in openList.slots where !voting.contains(slot) {
+                guard lists[slot.index].hasRoom(for: openList.list, limit: configuration.listsMax) else { return false }
             }
         }
         return true
@@ -300,14 +300,14 @@ package struct VoterMachine: Sendable {
         }
 
         var changed = SlotSet()
-        for open in seal.lists {
-            for slot in open.slots where seal.slots.contains(slot) {
+        for openList in seal.lists {
+            for slot in openList.slots where seal.slots.contains(slot) {
                 sealedByOthers.insert(slot)
                 if voting.contains(slot) {
                     continue
                 }
                 slotsWithLists.insert(slot)
-                let hasChanged = lists[slot.index].merge(open.list)
+                let hasChanged = lists[slot.index].merge(openList.list)
                 if hasChanged, assignedSlots.contains(slot) {
                     changed.insert(slot)
                 }
