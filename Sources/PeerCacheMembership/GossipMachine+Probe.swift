@@ -9,6 +9,8 @@ extension GossipMachine {
     private static let roundTripsBeforeIndirectProbe = 3
     /// Timeouts do not grow any further once the round-trip time reaches ten seconds.
     private static let roundTripMax = TimeSpan.seconds(10)
+    /// One step of the round-trip estimate is the estimate divided by this number.
+    private static let roundTripStepDivisor = 16
 
     /// The probe period. It is longer than configured if this peer is unhealthy or the network is slow.
     private var period: Duration {
@@ -234,11 +236,13 @@ extension GossipMachine {
             return
         }
         // The step is at least 4 ns, so that its quarter does not round down to zero.
-        let step = max(.nanoseconds(4), estimate / 16)
+        let step = max(.nanoseconds(4), estimate / Self.roundTripStepDivisor)
+        let increase = step / 4
+        let decrease = step * 3 / 4
         if sample > estimate {
-            roundTrip = estimate + step / 4
+            roundTrip = estimate + increase
         } else {
-            roundTrip = max(.nanoseconds(1), estimate - step * 3 / 4)
+            roundTrip = max(.nanoseconds(1), estimate - decrease)
         }
     }
 
