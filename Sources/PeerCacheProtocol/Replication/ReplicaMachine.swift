@@ -52,7 +52,7 @@ package struct ReplicaMachine: Sendable {
 
     // Replicas.
     /// For each member, the slots about which this peer polls it.
-    var polls = SortedMap<PeerID, OwnerPoll>()
+    var polls = SortedMap<PeerID, MemberPoll>()
     /// For each replica, the slots in which it has missed writes. This peer still has to tell the replica about them.
     var missed = SortedMap<PeerID, SlotSet>()
     /// The earliest time at which replicas are next told about missed writes.
@@ -124,7 +124,7 @@ package struct ReplicaMachine: Sendable {
         }
         sendMissedNotices(&effects)
         advanceTakeover(isEmpty: isEmpty, &effects)
-        pollOwners(&effects)
+        sendPolls(&effects)
         advanceTransfers(&effects)
         advanceRepair(&effects)
     }
@@ -152,7 +152,7 @@ package struct ReplicaMachine: Sendable {
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
             copy.isServing = states[slot].phase == .owner && hasReported
             copy.hasLaggingReplica = lagging.contains(slot)
-            let isReplica = states[slot].rank != 0 && states[slot].rank < maxCopies
+            let isReplica = states[slot].rank != Rank.owner && states[slot].rank < maxCopies
             copy.isCatchingUp = isReplica && states[slot].needsTransfer
             return copy
         }
@@ -160,7 +160,7 @@ package struct ReplicaMachine: Sendable {
         // If a slot's owner asks for a report, it is taking the slot over. Wait until that takeover has finished.
         let requesterIndex = placement.index(of: requester)
         let ownedByRequester = slots.slots.filter { slot in
-            states[slot].copy != nil && placement.rank(of: requesterIndex, in: slot) == 0
+            states[slot].copy != nil && placement.rank(of: requesterIndex, in: slot) == Rank.owner
         }
         awaitOwner(of: ownedByRequester, &effects)
         return report
@@ -282,7 +282,7 @@ package struct ReplicaMachine: Sendable {
     /// The purpose of a request in flight, which determines how its response is handled.
     enum Call: Sendable {
         case takeoverReport(PeerID, SlotSet)
-        case ownerReport(PeerID, SlotSet)
+        case poll(PeerID, SlotSet)
         case pull(PeerID, PullRequest, PullPriority)
         case compare(PeerID, [BucketIndex], isRecheck: Bool)
         case repair(PeerID, BucketIndex)
@@ -301,9 +301,9 @@ package struct ReplicaMachine: Sendable {
         case .takeoverReport(let peer, let slots):
             let slotReport = report(in: response, by: peer, &effects)
             memberReported(id, by: peer, slotReport, about: slots, &effects)
-        case .ownerReport(let peer, let slots):
+        case .poll(let peer, let slots):
             let slotReport = report(in: response, by: peer, &effects)
-            ownerReported(id, by: peer, slotReport, about: slots, isEmpty: isEmpty, &effects)
+            pollAnswered(id, by: peer, slotReport, about: slots, isEmpty: isEmpty, &effects)
         case .pull(let peer, let request, let priority):
             pulled(id, from: peer, request, priority: priority, response, &effects)
         case .compare(let peer, let buckets, let isRecheck):

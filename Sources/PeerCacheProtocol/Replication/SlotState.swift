@@ -17,12 +17,33 @@ struct SlotState: Sendable {
         case replica
     }
 
+    /// The member that this peer polls in the phase `awaitingOwner`.
+    enum PollTarget: Sendable {
+        /// This peer waits until the owner serves the slot.
+        case owner
+        /// This peer waits until the new replica at this rank has copied the slot.
+        case replica(rank: Int)
+
+        init(rank: Int) {
+            self = rank > Rank.owner ? .replica(rank: rank) : .owner
+        }
+
+        var rank: Int {
+            switch self {
+            case .owner:
+                Rank.owner
+            case .replica(let rank):
+                rank
+            }
+        }
+    }
+
     var phase = Phase.absent
     /// This peer's position in the slot's preference list. The owner has rank 0, and a peer that is not listed has rank 255.
     var rank = UInt8.max
     var copy: SlotCopy?
-    /// In the phase `awaitingOwner`, the rank of the member that is being polled.
-    var awaitedRank = 0
+    /// In the phase `awaitingOwner`, the member that is being polled.
+    var pollTarget = PollTarget.owner
     /// In the phase `awaitingOwner`, whether this peer has started to poll the new replicas.
     var hasAwaitedReplicas = false
     /// The copy must be transferred again before it can be read, even if its term matches the owner's.

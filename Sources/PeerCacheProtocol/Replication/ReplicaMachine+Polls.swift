@@ -1,0 +1,93 @@
+internal import PeerCacheCore
+
+/// Polls other members about the slots in the phase `awaitingOwner`. An owner is polled until it serves a slot, and a new replica is polled
+/// until it has copied the slot. All slots that wait for the same member share one request.
+extension ReplicaMachine {
+    /// The state of polling one member.
+    struct MemberPoll: Sendable {
+        var slots = SlotSet()
+        /// The request in flight, if any.
+        var call: CallID?
+        var sentAt = Instant.zero
+        /// The earliest time for the next request.
+        var dueAt = Instant.zero
+    }
+
+    /// The delay between polls is at least this many times the member's response time, because building reports takes time away from that
+    /// member's transfers.
+    private static let pollDelayPerResponseTime = 2
+
+    mutating func startPolling(_ target: SlotState.PollTarget, about slot: Slot) {
+        states[slot].pollTarget = target
+        states[slot].call = nil
+        guard let member = polledMember(for: slot) else { return }
+        polls.change(member, default: MemberPoll()) { $0.slots.insert(slot) }
+    }
+
+    mutating func stopPolling(about slot: Slot) {
+        guard let member = polledMember(for: slot) else { return }
+        polls.change(member) { $0.slots.remove(slot) }
+    }
+
+    mutating func redirectPolling(to target: SlotState.PollTarget, about slot: Slot) {
+        stopPolling(about: slot)
+        startPolling(target, about: slot)
+    }
+
+    private func polledMember(for slot: Slot) -> PeerID? {
+        placement.lastPeer(of: slot, copies: Rank.fewestCopies(storedAt: states[slot].pollTarget.rank))
+    }
+
+    mutating func sendPolls(_ effects: inout [Effect]) {
+        polls.removeAll { _, poll in poll.slots.isEmpty && poll.call == nil }
+        for member in polls.keys {
+            guard let poll = polls[member], poll.call == nil, poll.dueAt <= now else { continue }
+            let id = send(.report(poll.slots, placement: placement.digest), to: member, as: .poll(member, poll.slots), &effects)
+            for slot in poll.slots.slots {
+                states[slot].call = id
+            }
+            polls.change(member) { poll in
+                poll.call = id
+                poll.sentAt = now
+            }
+        }
+    }
+
+    mutating func pollAnswered(
+        _ id: CallID,
+        by member: PeerID,
+        _ report: SlotReport?,
+        about slots: SlotSet,
+        isEmpty: (Slot) -> Bool,
+        _ effects: inout [Effect]
+    ) {
+        guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
+
+        let delay: Duration
+        if report == nil {
+            delay = configuration.placementMismatchRetry
+        } else {
+            let responseTime = now - sentAt
+            delay = max(configuration.ownerPollInterval, responseTime * Self.pollDelayPerResponseTime)
+        }
+        polls.change(member) { poll in
+            poll.call = nil
+            poll.dueAt = now + delay
+        }
+
+        guard let report else { return }
+        for slot in slots.slots where states[slot].call == id {
+            switch states[slot].pollTarget {
+            case .replica(let rank):
+                // When the replica has caught up, move on towards the owner.
+                if report[slot]?.isCatchingUp != true {
+                    redirectPolling(to: SlotState.PollTarget(rank: rank - 1), about: slot)
+                }
+            case .owner:
+                if let remote = report[slot], remote.isServing {
+                    ownerIsServing(slot, owner: member, copy: remote, isEmpty: isEmpty, &effects)
+                }
+            }
+        }
+    }
+}
