@@ -36,12 +36,12 @@ extension GossipMachine {
             trace(.messageTooLarge(from: sender, members: updates.count))
             return false
         }
-        var missing: [PeerID] = []
+        var missingRecords: [PeerID] = []
         var isAccused = false
         for update in updates {
             if update.id == me.id {
                 if needsRecordOfDuplicate(update) {
-                    missing.append(me.id)
+                    missingRecords.append(me.id)
                 }
                 let needsReply = handleUpdateAboutSelf(update)
                 if needsReply {
@@ -50,12 +50,12 @@ extension GossipMachine {
             } else if let record = update.record ?? knownRecord(for: update) {
                 let member = Member(record, status: update.status, cause: update.cause, since: update.since)
                 merge(member, from: .gossip(sender, accuser: update.accuser))
-            } else if isNewer(update), missing.count < Self.fetchesPerMessage {
-                missing.append(update.id)
+            } else if isNewer(update), missingRecords.count < Self.fetchesPerMessage {
+                missingRecords.append(update.id)
             }
         }
-        if !missing.isEmpty {
-            send(.fetch(missing), to: sender, on: connection)
+        if !missingRecords.isEmpty {
+            send(.fetch(missingRecords), to: sender, on: connection)
         }
         return isAccused
     }

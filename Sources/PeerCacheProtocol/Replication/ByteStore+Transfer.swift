@@ -68,17 +68,29 @@ extension ByteStore {
         result.finishedSlotCount = end.finishedSlotCount
         result.nextBucket = end.nextBucket
 
-        // The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
-        for (position, slot) in request.slots.enumerated() where position <= end.finishedSlotCount {
+        replaceOmittedBuckets(listed: listed, request: request, modes: modes, result: result, isReloadable: isReloadable, context)
+        return result
+    }
+
+    /// The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
+    private func replaceOmittedBuckets(
+        listed: Set<BucketIndex>,
+        request: PullRequest,
+        modes: [Slot: BatchMode],
+        result: TransferBatchResult,
+        isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext
+    ) {
+        for (position, slot) in request.slots.enumerated() where position <= result.finishedSlotCount {
             guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
+            // The batch may cover only a part of its first and last slots.
             let firstBucket = position == 0 ? request.bucket : 0
-            let endBucket = position == end.finishedSlotCount ? end.nextBucket : BucketIndex.perSlot
+            let endBucket = position == result.finishedSlotCount ? result.nextBucket : BucketIndex.perSlot
             let covered = BucketIndex.all(of: slot).prefix(endBucket).dropFirst(firstBucket)
             for bucket in covered where !listed.contains(bucket) {
                 discardEntries(replacedBy: ReceivedBucket(index: bucket, mode: mode), isReloadable: isReloadable, context)
             }
         }
-        return result
     }
 
     /// Whether a value that was read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. The source may have missed a removal

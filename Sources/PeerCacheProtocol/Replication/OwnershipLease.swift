@@ -35,6 +35,9 @@ package struct OwnershipLease: Sendable {
 
     /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
     package static let votersMax = 15
+    private static let voteWeight = 2
+    /// The voter with the lowest ID has half a vote more than the others, which breaks a tie.
+    private static let tieBreakingVoteWeight = 3
     /// Longer durations and suspensions are clamped, so that a time in the distant past or future stays far from the present.
     private static let durationMax = TimeSpan.max / 4
     private static let suspensionMax = TimeSpan.max / 8
@@ -46,6 +49,7 @@ package struct OwnershipLease: Sendable {
     /// The members that count toward the majority. An unresponsive member is removed only while this peer holds the lease. Otherwise each
     /// side of a partition would keep removing the other side's members until it had a majority of its own.
     private var members = SortedMap<PeerID, Voter>()
+    /// Whether this peer has finished searching for its cluster. It cannot hold the lease before that.
     private var hasJoined = false
     /// Whether this peer has dropped the unresponsive members, so that it next regains the lease as `heldInIsolation`.
     private var isIsolated = false
@@ -236,7 +240,8 @@ package struct OwnershipLease: Sendable {
         let hasLease = status != .lapsed
         // A new voter has had no time to respond, so assume that it acknowledged the same renewal as the majority. If this peer is just
         // starting, assume that the voter has responded now. That is safe because this peer has no data yet.
-        let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
+        let isStarting = generation == 0
+        let inherited = isStarting ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             let member = view.member(peer)
             let isUnresponsive = member?.status == .dead && member?.cause == .silent
@@ -255,7 +260,7 @@ package struct OwnershipLease: Sendable {
             return !isPlaced
         }
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
-        guard hasLease || generation == 0 else { return }
+        guard hasLease || isStarting else { return }
         for member in view.placed where !members.contains(member.id) {
             members[member.id] = Voter(renewedAt: inherited)
         }
@@ -263,17 +268,15 @@ package struct OwnershipLease: Sendable {
 
     /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
     private var majorityRenewedAt: MonotonicTime {
-        // Each vote has a weight of two. The voter with the lowest ID has one more, which breaks a tie.
         let votes = members.values.prefix(Self.votersMax).enumerated().map { position, voter in
-            (time: voter.renewedAt, weight: position == 0 ? 3 : 2)
+            (time: voter.renewedAt, weight: position == 0 ? Self.tieBreakingVoteWeight : Self.voteWeight)
         }
-        // The weights add up to `2 * votes.count + 1`.
-        let halfOfAllWeight = votes.count
+        let totalWeight = votes.reduce(0) { sum, vote in sum + vote.weight }
 
         var weight = 0
         for vote in votes.sorted(by: { $0.time > $1.time }) {
             weight += vote.weight
-            if weight > halfOfAllWeight {
+            if weight > totalWeight / 2 {
                 return vote.time
             }
         }

@@ -88,7 +88,7 @@ extension ReplicaMachine {
             effects.append(.store(slot, .adopt))
         }
         // The slot is moving away from another peer, which may have accepted writes that this peer's copy lacks.
-        if hasNewOwner, oldRank != 0 {
+        if hasNewOwner, oldRank != Rank.owner {
             states[slot].copy?.isLastOwner = false
         }
         if change.marksCopiesStale, hadCopy {
@@ -96,19 +96,13 @@ extension ReplicaMachine {
             states[slot].copy?.wasReplicaThroughout = false
         }
 
-        // A better rank can make this peer a replica of caches with fewer copies, whose entries it does not have yet.
-        let gainsCaches: Bool
-        if oldRank < change.oldMaxCopies {
-            gainsCaches = newRank < oldRank && hasCaches(between: newRank, and: oldRank)
-        } else {
-            gainsCaches = newRank < maxCopies
-        }
+        let gainsCaches = gainsCaches(from: oldRank, to: newRank, oldMaxCopies: change.oldMaxCopies)
         if gainsCaches || change.new.isEmpty {
             states[slot].needsTransfer = true
         }
 
-        if newRank == 0 {
-            if let oldOwner, oldRank != 0 {
+        if newRank == Rank.owner {
+            if let oldOwner, oldRank != Rank.owner {
                 addPreviousOwner(oldOwner, ifIn: change.presentPeers)
             }
             if states[slot].phase != .owner {
@@ -126,6 +120,13 @@ extension ReplicaMachine {
         return states[slot].phase != .replica || !keepsRole
     }
 
+    /// Whether a better rank makes this peer a replica of caches with fewer copies, whose entries it does not have yet.
+    private func gainsCaches(from oldRank: UInt8, to newRank: UInt8, oldMaxCopies: Int) -> Bool {
+        let wasReplica = oldRank < oldMaxCopies
+        guard wasReplica else { return newRank < maxCopies }
+        return newRank < oldRank && hasCaches(between: newRank, and: oldRank)
+    }
+
     private mutating func addPreviousOwner(_ owner: PeerID, ifIn presentPeers: Set<PeerID>) {
         if !previousOwners.contains(owner), presentPeers.contains(owner) {
             previousOwners.append(owner)
@@ -135,7 +136,9 @@ extension ReplicaMachine {
     /// Whether a peer at rank `lower` stores some cache that a peer at rank `higher` does not store. A rank is an index into a slot's
     /// preference list, so `lower` is closer to the owner. For example, a cache with `copies: 2` is stored at ranks 0 and 1, but not at 2.
     func hasCaches(between lower: UInt8, and higher: UInt8) -> Bool {
-        copies.contains { lower < $0 && $0 <= higher }
+        copies.contains { count in
+            Rank.isStored(copies: count, at: lower) && !Rank.isStored(copies: count, at: higher)
+        }
     }
 
     /// Whether a member of the placement is known to have started before this peer's group was founded.

@@ -37,7 +37,7 @@ extension ReplicaMachine {
         for slot in Slot.all {
             states[slot].copy?.isDormant = true
         }
-        let replicated = Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }
+        let replicated = Slot.all.filter { states[$0].copy != nil && states[$0].rank != Rank.owner }
         awaitOwner(of: replicated, &effects)
         retakeOwnedSlots(&effects)
     }
@@ -54,7 +54,7 @@ extension ReplicaMachine {
     /// Starts a new round for every slot that is being taken over.
     mutating func restartTakeover(after delay: Duration = .zero, _ effects: inout [Effect]) {
         var round = Takeover()
-        for slot in Slot.all where states[slot].rank == 0 {
+        for slot in Slot.all where states[slot].rank == Rank.owner {
             round.owned.insert(slot)
             guard states[slot].phase == .takingOver else { continue }
             round.slots.insert(slot)

@@ -2,6 +2,11 @@ package import PeerCacheCore
 
 /// Carries out transfer plans, one batch at a time.
 extension ReplicaMachine {
+    /// A refill raises the budget to at most a tenth of a second's worth of bytes.
+    private static let burstsPerSecond = 10
+    /// Keeps the conversion to `Int` from overflowing after a long pause.
+    private static let refillBytesMax = 1e12
+
     /// Identifies one of the two calls that a ``Source`` can have in flight.
     enum PullPriority: Sendable {
         case background
@@ -53,6 +58,22 @@ extension ReplicaMachine {
         }
     }
 
+    /// How far a batch has advanced a request.
+    private struct PullProgress {
+        let finishedSlotCount: Int
+        /// The bucket at which the first unfinished slot continues.
+        let nextBucket: Int
+
+        /// Returns `nil` if the pull failed, made no progress, or claims to have finished more slots than were requested.
+        init?(of request: PullRequest, response: Response) {
+            guard case .pulled(let finishedSlotCount, let nextBucket, _) = response else { return nil }
+            let madeProgress = finishedSlotCount > 0 || nextBucket > request.bucket
+            guard madeProgress, finishedSlotCount <= request.slots.count else { return nil }
+            self.finishedSlotCount = finishedSlotCount
+            self.nextBucket = nextBucket
+        }
+    }
+
     /// Returns how to apply each slot in the batch that this call returned. Slots whose transfer was cancelled are omitted. The driver must
     /// apply the batch before it passes any other input to the machine.
     package func batchModes(of id: CallID) -> [Slot: BatchMode] {
@@ -77,7 +98,7 @@ extension ReplicaMachine {
     /// the caches that the replica needs, because the batch would wrongly look complete.
     private func canSendBatch(of slot: Slot, to requester: PeerID) -> Bool {
         guard let copy = states[slot].copy else { return false }
-        guard copy.rank > 0, placement.owner(of: slot) != requester else { return true }
+        guard copy.rank > Rank.owner, placement.owner(of: slot) != requester else { return true }
         let requesterRank = placement.rank(of: placement.index(of: requester), in: slot)
         return !hasCaches(between: requesterRank, and: copy.rank)
     }
@@ -92,7 +113,7 @@ extension ReplicaMachine {
 
     /// Queues the slot for the plan's first step. If no steps are left, the copy is up to date, and this peer takes up its role.
     mutating func start(_ plan: TransferPlan, for slot: Slot, _ effects: inout [Effect]) {
-        let isOwned = states[slot].rank == 0
+        let isOwned = states[slot].rank == Rank.owner
         guard let step = plan.steps.first else {
             states[slot].copy = plan.result
             states[slot].needsTransfer = false
@@ -166,23 +187,16 @@ extension ReplicaMachine {
         _ response: Response,
         _ effects: inout [Effect]
     ) {
-        var finishedCount = 0
-        var nextBucket = request.bucket
-        var delay = configuration.retryAfter
-        // Unless the batch made progress, the same request is repeated after a delay.
-        if case .pulled(let count, let next, let bytes) = response {
-            if priority == .background {
-                transferBudget -= bytes
-            }
-            let madeProgress = count > 0 || next > request.bucket
-            if madeProgress, count <= request.slots.count {
-                finishedCount = count
-                nextBucket = next
-                delay = .zero
-            }
-        } else if case .placementMismatch = response {
+        let progress = PullProgress(of: request, response: response)
+        var delay = progress == nil ? configuration.retryAfter : .zero
+        switch response {
+        case .pulled(_, _, let bytes) where priority == .background:
+            transferBudget -= bytes
+        case .placementMismatch:
             effects.append(.synchronize(peer))
             delay = configuration.placementMismatchRetry
+        default:
+            break
         }
         let retryAt = now + delay
         sources.change(peer) { source in
@@ -195,7 +209,13 @@ extension ReplicaMachine {
             return
         }
 
-        // Queue each slot again, for the rest of its current step or for its next step.
+        requeueSlots(of: request, call: id, after: progress, &effects)
+    }
+
+    /// Queues each slot again, for the rest of its current step or for its next step. Without progress, the same request is repeated.
+    private mutating func requeueSlots(of request: PullRequest, call id: CallID, after progress: PullProgress?, _ effects: inout [Effect]) {
+        let finishedCount = progress?.finishedSlotCount ?? 0
+        let nextBucket = progress?.nextBucket ?? request.bucket
         for (position, slot) in request.slots.enumerated() where states[slot].call == id {
             guard var plan = states[slot].plan else { continue }
             if position < finishedCount {
@@ -208,8 +228,8 @@ extension ReplicaMachine {
 
     /// Requests new reports, because a source no longer has the copy that it reported. The transfer plans relied on that copy.
     private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
-        awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
-        if slots.contains(where: { states[$0].rank == 0 }) {
+        awaitOwner(of: slots.filter { states[$0].rank != Rank.owner }, &effects)
+        if slots.contains(where: { states[$0].rank == Rank.owner }) {
             restartTakeover(after: configuration.placementMismatchRetry, &effects)
         }
     }
@@ -225,9 +245,4 @@ extension ReplicaMachine {
         let burstBytes = configuration.transferBytesPerSecond / Self.burstsPerSecond
         transferBudget = min(burstBytes, transferBudget + Int(min(gained, Self.refillBytesMax)))
     }
-
-    /// A refill raises the budget to at most a tenth of a second's worth of bytes.
-    private static let burstsPerSecond = 10
-    /// Keeps the conversion to `Int` from overflowing after a long pause.
-    private static let refillBytesMax = 1e12
 }

@@ -53,7 +53,8 @@ struct TakeoverPlanner {
         var plan = TransferPlan(result: result(hasMerges: !mergeSteps.isEmpty))
         plan.steps = baseSteps + mergeSteps
         // A stale copy from another group needs no coverage if there is a base, because the base replaces all its values.
-        if own.isStale, base == nil || own.origin == establishedOrigin {
+        let needsCoverage = base == nil || own.origin == establishedOrigin
+        if own.isStale, needsCoverage {
             plan.ownCoverage = coverage
         }
         return plan

@@ -158,6 +158,12 @@ struct PlacementBuilder: ~Copyable {
         peersWithRoomByZone[peers[peer].zone] -= 1
     }
 
+    private mutating func removeLoad(fromFull peer: Int) {
+        loads[peer] -= 1
+        peersWithRoom += 1
+        peersWithRoomByZone[peers[peer].zone] += 1
+    }
+
     /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
     private func isEligible(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
         // The lower ranks use one zone each, so an unused zone remains as long as the rank is below the number of zones.
@@ -254,9 +260,7 @@ struct PlacementBuilder: ~Copyable {
             guard isEligible(peer, slot, rank), let substitute = nearestWithRoom(swapCursor, rank) else { continue }
             assignments[swapCursor * ranks + rank] = UInt16(truncatingIfNeeded: substitute)
             addLoad(substitute)
-            loads[peer] -= 1
-            peersWithRoom += 1
-            peersWithRoomByZone[peers[peer].zone] += 1
+            removeLoad(fromFull: peer)
             return peer
         }
         swapBudget = 0
