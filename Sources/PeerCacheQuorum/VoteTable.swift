@@ -2,7 +2,7 @@ package import PeerCacheEngine
 
 /// The slots on which this peer votes. Strict caches with the same quorum sizes share one table. The ``VoterDriver`` updates the table, and
 /// requests read it without a lock.
-package final class VoteTable: StrictCacheSupport {
+package final class VoteTable: Sendable {
     package let quorumSizes: QuorumSizes
     private let digest = Atomic<UInt64>(0)
     /// One flag per slot, which is 1 if this peer votes on the slot in the placement that has ``digest``.
@@ -34,80 +34,4 @@ package final class VoteTable: StrictCacheSupport {
         }
     }
 
-    package func makeResolver(for local: LocalComponents, sourceLoader: SourceLoader) -> any MissResolver {
-        StrictResolver(cluster: local.cluster, entries: local.entries, sourceLoader: sourceLoader, quorum: makeQuorum(for: local))
-    }
-
-    package func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader) -> any Consistency {
-        StrictCache(
-            cluster: local.cluster,
-            cache: local.cache,
-            entries: local.entries,
-            statistics: local.statistics,
-            nearCache: local.nearCache,
-            inputs: local.inputs,
-            keyLoader: keyLoader,
-            fallbackLoader: fallbackLoader,
-            quorum: makeQuorum(for: local)
-        )
-    }
-
-    private func makeQuorum(for local: LocalComponents) -> VoterQuorum {
-        let localVoter = LocalVoter(
-            cluster: local.cluster,
-            cache: local.cache,
-            entries: local.entries,
-            nearCache: local.nearCache,
-            votes: self
-        )
-        return VoterQuorum(localVoter: localVoter, statistics: local.statistics)
-    }
-
-    /// Serves the requests that need no quorum. These load a key after a quorum miss, or fetch a value too large for a transfer batch.
-    package func serve(_ request: CacheRequest) {
-        let cache = request.cache
-        let reply = request.reply
-        switch request.message.request {
-        case .get(let loader, let known, _):
-            let intent = ReadIntent(loadedBy: loader == .caller ? .caller : .cache).knowing(known)
-            guard acceptLoad(request, intent: intent) else { return }
-            cache.statistics.counters.add(.served)
-            let key = request.key
-            let miss = cache.statistics.missReason(key)
-            request.callers.joinLoad(key, of: cache.keyLoader, for: reply, intent: intent) { result in
-                cache.responder.respond(reply, with: result, miss: miss)
-            }
-        case .refresh(let stamp):
-            if acceptLoad(request, intent: .get.knowing(stamp)) {
-                cache.keyLoader.refresh(request.key, above: stamp)
-            }
-        case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
-            if !cache.responder.respondWithStoredValue(to: request, orExpired: allowsExpired) {
-                cache.responder.respondWithMiss(to: request)
-            }
-        case .getMany:
-            reply.reject(.unsupported)
-        default:
-            reply.reject(.incompatible)
-        }
-    }
-
-    /// Returns `true` if this peer owns the key and a loader exists here or at the caller. Otherwise rejects the request.
-    private func acceptLoad(_ request: CacheRequest, intent: ReadIntent) -> Bool {
-        let cache = request.cache
-        let routing = cache.cluster.routing
-        guard routing.isOwned(request.hash) else {
-            request.reply.send(.notOwner(placement: routing.digest))
-            return false
-        }
-        guard intent.canLoad(in: cache.descriptor) else {
-            request.reply.send(.noLoader(miss: cache.statistics.missReason(request.key)))
-            return false
-        }
-        guard cache.cluster.clock.accepts(intent.known) else {
-            request.reply.reject(.clockSkew)
-            return false
-        }
-        return true
-    }
 }

@@ -62,8 +62,8 @@ package struct VoterServer: Plugin {
                 return nil
             }
         }
-        let registeredVotes = cache?.strictSupport as? VoteTable
-        guard let votes = registeredVotes ?? voters.knownVotes(of: sizes) else {
+        let support = cache?.strictSupport as? QuorumSupport
+        guard let votes = support?.votes ?? voters.knownVotes(of: sizes) else {
             reply.send(abstention(under: placement))
             return nil
         }

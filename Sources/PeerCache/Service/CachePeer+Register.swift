@@ -47,7 +47,7 @@ extension CachePeer {
             definition.failure = conflict ?? failure
             if definition.failure == nil {
                 definition.loader = loader
-                definition.strictSupport = votes
+                definition.strictSupport = votes.map(QuorumSupport.init)
                 attachTierAndRegions(to: &definition, name: name, options: options)
             }
             return engine.makeCache(definition)

@@ -1,7 +1,7 @@
 /// The engine's interface to strict caches, which use quorums instead of the primary-backup protocol.
 ///
 /// It creates the components in which a strict cache differs, and reports the slots on which this peer votes. The engine does not import
-/// `PeerCacheQuorum`, whose `VoteTable` implements this protocol.
+/// `PeerCacheQuorum`, whose `QuorumSupport` implements this protocol.
 package protocol StrictCacheSupport: AnyObject, Sendable {
     var quorumSizes: QuorumSizes { get }
     /// Returns whether this peer is one of the slot's voters in the given placement.
