@@ -8,8 +8,13 @@ package import PeerCacheEngine
 /// plug-in also tracks the writes that this peer receives as a replica. If their owner dies, this peer sends the invalidations instead.
 package final class Regions: Plugin, WriteObserver {
     private static let drainTimeout = TimeSpan.seconds(1)
+    /// How often ``drain()`` checks whether the other regions have acknowledged everything.
+    private static let drainPollInterval = Duration.milliseconds(20)
+    /// A key hash that belongs to the first slot. The top bits of a hash select its slot.
+    private static let hashInFirstSlot: UInt64 = 0
 
     package let links: [RegionLink]
+    /// The buckets in which this peer has recently received writes as a replica.
     private let recent = Lock(RecentReplicatedWrites())
 
     private let cluster: Cluster
@@ -24,7 +29,7 @@ package final class Regions: Plugin, WriteObserver {
         case .tick:
             tick()
         case .didChangePlacement(let routing, let before, let moved):
-            ownersChanged(moved, before, routing)
+            ownersChanged(of: moved, from: before, to: routing)
         default:
             break
         }
@@ -81,17 +86,18 @@ package final class Regions: Plugin, WriteObserver {
         recent.withLock { $0.insert(BucketIndex(hash: hash)) }
     }
 
-    package func removed(tags: [HashedTag]?, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool) {
+    package func removed(_ entries: RemovedEntries, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool) {
         guard crossesRegions(cache) else { return }
         // An observer sends its removals to every member. To avoid duplicates, only the owner of the first slot forwards them.
-        if isRelayed, !cluster.routing.isOwned(0) {
+        if isRelayed, !cluster.routing.isOwned(Self.hashInFirstSlot) {
             return
         }
 
         for link in links {
-            if let tags {
+            switch entries {
+            case .tagged(let tags):
                 link.removed(tags, from: cache, upTo: stamp)
-            } else {
+            case .all:
                 link.cleared(cache.index, upTo: stamp)
             }
         }
@@ -102,7 +108,7 @@ package final class Regions: Plugin, WriteObserver {
     ///
     /// This method also records the previous owner of each slot that moves. Suppose that an owner hands off its slots and then dies. Its
     /// death moves no slots. Without the record, this peer would invalidate nothing, and the other regions could keep stale values.
-    func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
+    func ownersChanged(of moved: [Slot], from before: Placement, to routing: Routing) {
         let pending = recent.withLock { recent in
             for slot in moved {
                 if let owner = before.owner(of: slot) {
@@ -127,10 +133,24 @@ package final class Regions: Plugin, WriteObserver {
     /// Waits up to one second for pending invalidations to be acknowledged, and then hands off the rest to the other members.
     package func drain() async {
         let deadline = ClusterClock.monotonicNow + Self.drainTimeout
-        while links.contains(where: { $0.isReachable && !$0.unacknowledged.isEmpty }), ClusterClock.monotonicNow < deadline {
-            guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return }
+        while isAwaitingReachableRegion, ClusterClock.monotonicNow < deadline {
+            do {
+                try await ClusterClock.sleep(for: Self.drainPollInterval)
+            } catch {
+                // The task was cancelled, so the peer stops without the handoff.
+                return
+            }
         }
+        await handOffUnacknowledged()
+    }
 
+    private var isAwaitingReachableRegion: Bool {
+        links.contains { $0.isReachable && !$0.unacknowledged.isEmpty }
+    }
+
+    /// Asks the other members to invalidate the buckets that a region has not acknowledged. An unreachable region may also have missed the
+    /// writes that this peer received as a replica, so their buckets are included.
+    private func handOffUnacknowledged() async {
         let replicatedBuckets = recent.withLock { $0.buckets }
         for link in links {
             var pending = link.unacknowledged
@@ -140,7 +160,9 @@ package final class Regions: Plugin, WriteObserver {
             if pending.isEmpty {
                 continue
             }
-            _ = await cluster.broadcast(Message(.handOffDirtyBuckets, cache: Array(link.name.utf8), body: pending.bytes))
+            // This request carries the region's name in place of a cache's name.
+            let message = Message(.handOffDirtyBuckets, cache: Array(link.name.utf8), body: pending.bytes)
+            _ = await cluster.broadcast(message)
         }
     }
 }

@@ -199,7 +199,7 @@ package final class Invalidator: Sendable {
         try await derivedValues.changing(.all, until: removal.deadline) {
             let stamp = try await removal.run()
             for observer in observers {
-                observer.removed(tags: nil, from: cache, upTo: stamp, isRelayed: false)
+                observer.removed(.all, from: cache, upTo: stamp, isRelayed: false)
             }
         }
     }
@@ -212,7 +212,7 @@ package final class Invalidator: Sendable {
         try await derivedValues.changing(.tags(tags), until: deadline) {
             let stamp = try await bulkRemover.removeTags(tags, until: deadline)
             for observer in observers {
-                observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: false)
+                observer.removed(.tagged(tags), from: cache, upTo: stamp, isRelayed: false)
             }
         }
     }

@@ -8,12 +8,12 @@ package protocol WriteObserver: Sendable {
     func stored(_ key: OwnedKey)
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
-    /// Called after all members have applied a removal by tags. If `tags` is `nil`, the whole cache was cleared.
+    /// Called after all members have applied a removal by tags, or cleared the whole cache.
     /// - Parameter isRelayed: Whether the removal came from a peer in observer mode. If so, this method is called on every member.
-    func removed(tags: [HashedTag]?, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool)
+    func removed(_ entries: RemovedEntries, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool)
 }
 
 extension WriteObserver {
     package func replicated(_: UInt64) {}
-    package func removed(tags _: [HashedTag]?, from _: CacheDescriptor, upTo _: Stamp, isRelayed _: Bool) {}
+    package func removed(_: RemovedEntries, from _: CacheDescriptor, upTo _: Stamp, isRelayed _: Bool) {}
 }

@@ -18,7 +18,7 @@ struct RemovalServer: Sendable {
         }
         if let cache {
             cache.bulkRemover.clearLocally(upTo: stamp)
-            relay(tags: nil, in: cache, upTo: stamp, scope, reply)
+            relay(.all, in: cache, upTo: stamp, scope, reply)
         }
         let response = acknowledgement(under: scope.placement)
         guard case .ok = response, let cache, let store = cache.owner.backingStore else {
@@ -52,7 +52,7 @@ struct RemovalServer: Sendable {
             if let cache {
                 cache.bulkRemover.removeLocally(removals.records)
                 tagForwarder.forward(removals.records, of: cache.descriptor, except: removals.recipients)
-                relay(tags: removals.records.map(\.tag), in: cache, upTo: latest, scope, reply)
+                relay(.tagged(removals.records.map(\.tag)), in: cache, upTo: latest, scope, reply)
             }
             reply.send(acknowledgement(under: scope.placement))
         }
@@ -77,18 +77,19 @@ struct RemovalServer: Sendable {
     ///
     /// If the removal came from another region, this removes the derived values instead. Every member does that, because only the last
     /// member to apply the removal is sure to start after all old inputs are gone.
-    private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
+    private func relay(_ removed: RemovedEntries, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
         if scope.isFromRegion {
-            if let tags {
+            switch removed {
+            case .tagged(let tags):
                 cache.derivedValues.startRemovingDerivedValues(of: .tags(tags))
-            } else {
+            case .all:
                 cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
             return
         }
         guard reply.connection.role == .observer else { return }
         for observer in cache.owner.observers {
-            observer.removed(tags: tags, from: cache.descriptor, upTo: stamp, isRelayed: true)
+            observer.removed(removed, from: cache.descriptor, upTo: stamp, isRelayed: true)
         }
     }
 
