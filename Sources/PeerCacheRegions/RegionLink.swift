@@ -36,14 +36,13 @@ package final class RegionLink: Sendable {
     /// The tasks that send written values after the keys have been invalidated. A value is skipped if the task limit has been reached.
     private let valueTasks = Lock(TaskOwner(countMax: RegionLink.valueTasksMax))
     private static let valueTasksMax = 16_384
-    /// The maximum number of attempts to send a value. It is high because the other region may report conflicts for up to 30 seconds after
-    /// a slot changes owners.
-    private static let valueAttemptsMax = 40
 
     /// The maximum number of batches in flight while the region is up.
     private static let batchesInFlightMax = 1024
     /// No further batch is sent while the batches in flight contain this many keys.
     private static let keysInFlightMax = 4096
+    /// The pause before an observer that has ended is started again.
+    private static let restartDelay = Duration.seconds(1)
     /// The region is probed if it has not responded to any request for this long.
     private static let probeInterval = TimeSpan.seconds(1)
     /// If delivering an invalidation takes longer than this, it is repeated later. The databases may be lagging too.
@@ -87,7 +86,7 @@ package final class RegionLink: Sendable {
                 logger.warning("Link to remote region failed; restarting it", metadata: [LogKey.error.rawValue: "\(error)"])
             }
             state.withLock { $0.observer = nil }
-            try? await ClusterClock.sleep(for: .seconds(1))
+            try? await ClusterClock.sleep(for: Self.restartDelay)
         }
         tasks.withLock { $0.stop() }
         valueTasks.withLock { $0.stop() }
@@ -285,7 +284,8 @@ package final class RegionLink: Sendable {
                         return .init(changes: [change])
                     }
                     if cache.descriptor.options.sendsValuesToRegions {
-                        _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: response, remote) }
+                        let sender = RegionValueSender(change: change, cache: cache, cluster: self.cluster, remote: remote)
+                        _ = self.valueTasks.withLock(\.self).start { await sender.send(after: response) }
                     }
                     return .init()
                 }
@@ -293,44 +293,6 @@ package final class RegionLink: Sendable {
             return await group.reduce(into: .init()) { rest, failed in
                 rest.clears += failed.clears
                 rest.changes += failed.changes
-            }
-        }
-    }
-
-    /// Sends a written value, unless the other region has a competing write. That region has already acknowledged the invalidation.
-    private func sendValue(
-        _ change: Outbox.Change,
-        of cache: UntypedCache,
-        after response: RegionResponse,
-        _ remote: RemoteRegion
-    ) async {
-        let key = change.hashedKey
-        // `response` is the last actual answer, and decides the next step. `latestResponse` can also be `.none`, and decides the delay.
-        var response = response
-        var latestResponse = response
-        for _ in 0..<Self.valueAttemptsMax {
-            if latestResponse.needsDelay {
-                do {
-                    try await ClusterClock.sleep(for: .seconds(1))
-                } catch {
-                    return
-                }
-            }
-
-            let value = self.value(writtenBy: change, in: cache)
-            switch response.next(hasValue: value != nil) {
-            case .sendValue(let seen):
-                latestResponse = await remote.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
-                if case .done = latestResponse {
-                    return
-                }
-            case .retry(let seen):
-                latestResponse = await remote.invalidate(key, of: cache, seen: seen)
-            case .stop:
-                return
-            }
-            if latestResponse != .none {
-                response = latestResponse
             }
         }
     }
@@ -388,10 +350,4 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// Returns the value that `change` wrote, or `nil` if it does not fit in one frame or if the key's owner or value has changed.
-    private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
-        guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey) else { return nil }
-        guard found.stamp <= change.stamp, found.bytes.readableBytes <= WireLimits.chunkBytes else { return nil }
-        return .value(found.bytes, ttl: found.ttl?.duration, isFill: false, tags: found.tags)
-    }
 }
