@@ -208,9 +208,11 @@ final class QuorumCall: Sendable {
     /// - Parameter timeout: The timeout doubles with each retry, because a busy voter's response times keep growing.
     private func query(_ voter: Int, timeout: TimeSpan = hedgeDelay) {
         // Only the first voter is asked for the value. If that value is large or outdated, the read fetches one separately.
-        let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
+        let wantsValue = isRead && voter == voters.startIndex
+        let value: Request.WantedValue = wantsValue ? .ifSmall : .none
         if voters[voter] == cluster.me {
-            handleReadResponse(from: voter, localVoter.vote(key, placement: placement, withValue: value != .none))
+            let vote = localVoter.vote(key, placement: placement, withValue: wantsValue)
+            handleReadResponse(from: voter, vote)
             return
         }
         let until = min(deadline, ClusterClock.monotonicNow + timeout)
@@ -250,9 +252,9 @@ final class QuorumCall: Sendable {
             handleReadResponse(from: voter, localVoter.vote(key, placement: placement, withValue: true))
             return
         }
-        let isFetching = state.withLock { state in
+        let didFailToStart = state.withLock { state in
             // A call that has ended needs no value, and has no failure to report.
-            guard state.outcome == nil else { return true }
+            guard state.outcome == nil else { return false }
             // The task cannot finish before its ID is stored, because its last step takes this lock.
             state.fetchTask = cluster.tasks.start { [self] in
                 let response = await cluster.call(
@@ -263,16 +265,17 @@ final class QuorumCall: Sendable {
                 )
                 handleReadResponse(from: voter, VoterState(checked(response, of: other), cache))
             }
-            return state.fetchTask != nil
+            return state.fetchTask == nil
         }
-        if !isFetching {
+        if didFailToStart {
             handleReadResponse(from: voter, nil)
         }
     }
 
     private func store(_ content: Content, _ stamp: Stamp, at voter: Int) {
         if voters[voter] == cluster.me {
-            handleStoreResponse(from: voter, stamp: stamp, status: localVoter.vote(content, to: key, stamp: stamp, placement: placement))
+            let status = localVoter.vote(content, to: key, stamp: stamp, placement: placement)
+            handleStoreResponse(from: voter, stamp: stamp, status: status)
             return
         }
         cluster.counters.add(.copiesSent)
@@ -281,7 +284,9 @@ final class QuorumCall: Sendable {
             store(large: message, stamp, at: voter)
             return
         }
-        call(voter, message, deadline: deadline) { [self] in handleStoreResponse(from: voter, stamp: stamp, status: $0.status) }
+        call(voter, message, deadline: deadline) { [self] response in
+            handleStoreResponse(from: voter, stamp: stamp, status: response.status)
+        }
     }
 
     /// Sends a large value to a voter. This runs in a task, because the value may have to wait for space on the connection.

@@ -303,7 +303,7 @@ package final class BatchWriter: Sendable {
             }
 
             for (index, skipFlag) in zip(remaining, skipFlags.readableBytesView) {
-                guard skipFlag == 0 else {
+                guard skipFlag == PairStatus.written.rawValue else {
                     unwritten.append(UnwrittenPair(index))
                     continue
                 }

@@ -200,7 +200,11 @@ package final class SingleFlight: WaitQueue {
             leave(id, with: result, releasesLease: false)
         }
         let timer = timers.start {
-            guard (try? await ClusterClock.sleep(for: softTimeout)) != nil else { return }
+            do {
+                try await ClusterClock.sleep(for: softTimeout)
+            } catch {
+                return  // The timer was cancelled.
+            }
             timeOut()
         }
         // If too many tasks are running to start a timer, time out immediately.
@@ -362,23 +366,42 @@ package final class SingleFlight: WaitQueue {
             state.tasks[lease] = nil
             state.coalescer.handle(input, now: clock.nowForLoads(), into: &effects)
         }
-        for case .resume(var waiters, _) in effects {
+        for case .resume(let waiters, _) in effects {
             // A waiter for which the result is too old moves to a newer load, and gets that load's result instead.
-            switch result {
-            case .value(let loaded):
-                waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }
-            case .absent:
-                waiters.removeAll { moveToNewerLoad($0, ifStale: lease, nil) }
-            default:
-                break
+            var remaining: [WaiterID] = []
+            remaining.reserveCapacity(waiters.count)
+            for id in waiters {
+                if let (waiting, miss) = newerLoad(for: id, after: result, lease: lease) {
+                    move(id, waiting, to: miss)
+                } else {
+                    remaining.append(id)
+                }
             }
-            resume(waiters, result)
+            resume(remaining, result)
         }
     }
 
-    /// Moves a waiter to another load if the loaded value is too old for that waiter. The waiter keeps its ID, so it can still cancel.
-    private func moveToNewerLoad(_ id: WaiterID, ifStale stamp: Stamp, _ tags: ValueTags?) -> Bool {
-        guard let waiting = state.withLock({ $0.waiting[id] }), let miss = waiting.retryIfStale?(stamp, tags) else { return false }
+    /// Returns the load that a waiter must join because the result is too old for it, or `nil` if the waiter accepts the result.
+    private func newerLoad(for id: WaiterID, after result: LoadResult, lease: Stamp) -> (Waiting, Miss)? {
+        let stamp: Stamp
+        let tags: ValueTags?
+        switch result {
+        case .value(let loaded):
+            stamp = loaded.stamp
+            tags = loaded.tags
+        case .absent:
+            stamp = lease
+            tags = nil
+        default:
+            return nil
+        }
+        guard let waiting = state.withLock({ $0.waiting[id] }) else { return nil }
+        guard let miss = waiting.retryIfStale?(stamp, tags) else { return nil }
+        return (waiting, miss)
+    }
+
+    /// Moves a waiter to another load. The waiter keeps its ID, so it can still cancel.
+    private func move(_ id: WaiterID, _ waiting: Waiting, to miss: Miss) {
         let now = clock.nowForLoads()
         var effects: [LoadCoalescer.Effect] = []
         state.withLock { state in
@@ -398,7 +421,6 @@ package final class SingleFlight: WaitQueue {
             )
         }
         perform(effects, load: miss.load)
-        return true
     }
 
     private func cancel(_ lease: Stamp) {

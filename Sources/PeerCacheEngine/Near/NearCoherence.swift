@@ -16,6 +16,9 @@ package final class NearCoherence: Sendable {
     /// If repairs affect more shared keys than this, the readers drop all entries from this peer instead of those keys.
     private static let repairedKeysMax = 1024
 
+    /// The sharer mask that includes every reader.
+    private static let allSharers = UInt64.max
+
     /// The state that an owner keeps for each reading peer.
     private final class ReaderState: Sendable {
         let peer: PeerID
@@ -184,7 +187,7 @@ package final class NearCoherence: Sendable {
         for shard in shards {
             shard.directory.withLock { $0.removeAll() }
         }
-        sendInvalidation(.max, .everything)
+        sendInvalidation(Self.allSharers, .everything)
     }
 
     private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
@@ -214,10 +217,11 @@ package final class NearCoherence: Sendable {
                 return reader
             }
             readers.addedCount &+= 1
+            let bitIndex = readers.addedCount % UInt64(UInt64.bitWidth)
             // Start numbering at the current clock reading. The numbers then exceed those of any earlier `ReaderState` for this peer.
             let reader = ReaderState(
                 peer,
-                bit: 1 << (readers.addedCount % 64),
+                bit: 1 << bitIndex,
                 number: clock.reading().rawValue,
                 firstPosition: bulkInvalidations.withLock { $0.position }
             )
@@ -235,6 +239,7 @@ package final class NearCoherence: Sendable {
 
     /// Returns whether a response may be near-cached. The owner must allow that, and the owner's earlier invalidations must have arrived.
     func mayCache(_ number: UInt64, from owner: PeerID) -> Bool {
+        // The owner sends zero to forbid near-caching.
         guard number != 0 else { return false }
         let isComplete = receivedSequences.withLock { $0[owner, default: InvalidationSequence()].recordResponse(number) }
         if !isComplete {

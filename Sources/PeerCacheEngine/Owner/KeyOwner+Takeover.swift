@@ -26,25 +26,36 @@ extension KeyOwner {
             complete(nil)
             return
         }
-        let task = cluster.tasks.start { complete(await self.fetchFromTakeoverSource(key)) }
+        let task = cluster.tasks.start {
+            let found = await self.fetchFromTakeoverSource(key)
+            complete(found)
+        }
         if task == nil {
             complete(nil)
         }
     }
 
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
-        guard let source = replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
+        let source = replicator.state.withLock { $0.machine.takeoverSource(of: key.slot) }
+        guard let source else { return nil }
+
         // Skip a member that has sent nothing recently. Otherwise, a batch read could time out once per key and miss its deadline.
         guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedAt else { return nil }
         guard ClusterClock.monotonicNow - lastReceivedAt < Self.forwardedReadTimeout.span else { return nil }
 
         let fetched = await cluster.fetch(key, of: cache, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
         guard case .found(var found) = fetched else { return nil }
+
+        // Use the value only if the local store would keep it. Otherwise, this peer already knows of a later change.
+        let id = cache.id(key.hash)
+        let version = cache.version(of: found)
         let isCurrent = key.bytes.withUnsafeBytes { keyBytes in
-            store.wouldKeep(cache.id(key.hash), keyBytes.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)
+            store.wouldKeep(id, keyBytes.bytes, stamp: found.stamp, version: version, tags: found.tags)
         }
+        guard isCurrent else { return nil }
+
         // Forbid near-caching. This peer has not registered the reader, so it would not send the reader invalidations.
         found.isCacheable = false
-        return isCurrent ? found : nil
+        return found
     }
 }

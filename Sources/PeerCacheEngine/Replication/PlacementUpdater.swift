@@ -8,6 +8,21 @@ package final class PlacementUpdater: Sendable {
     private static let pauseFactor = 9
     private static let pauseMax = TimeSpan.milliseconds(100)
 
+    /// The reason for publishing a routing, which determines the components that must act on it.
+    private enum Change {
+        /// The member list is new, but the placement is the same.
+        case memberList
+        case placement
+        case primaryBackupCacheAdded
+        case strictCacheAdded
+
+        /// Whether the slots must be assigned again.
+        var reassignsSlots: Bool { self != .memberList }
+
+        /// Whether the voters of strict caches must adopt the placement.
+        var affectsVoters: Bool { self == .placement || self == .strictCacheAdded }
+    }
+
     private let lock = Lock(())
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -59,7 +74,8 @@ package final class PlacementUpdater: Sendable {
             if hasChanged {
                 lostSlots.update(view, after: before, now: cluster.time)
             }
-            publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
+            let routing = Routing(placement: placement, me: cluster.me, view: view)
+            publish(routing, after: hasChanged ? .placement : .memberList)
             replicator.lease.update { lease, now in lease.update(view, now: now) }
             return hasChanged
         }
@@ -70,23 +86,25 @@ package final class PlacementUpdater: Sendable {
     package func cachesChanged(isStrict: Bool) {
         // If the peer is not listening yet, it will apply the placement for all caches when it starts.
         guard cluster.lifecycle.transport != nil else { return }
-        lock.withLock { _ in publish(cluster.routing, isNew: true, isForVoters: isStrict) }
+        let change: Change = isStrict ? .strictCacheAdded : .primaryBackupCacheAdded
+        lock.withLock { _ in publish(cluster.routing, after: change) }
     }
 
     /// Makes a routing visible to requests, and tells the other components.
-    /// - Parameters:
-    ///   - isNew: Whether the slots must be assigned again, because the placement or the caches have changed.
-    ///   - isForVoters: Whether the voters of strict caches must adopt the placement too.
-    private func publish(_ routing: Routing, isNew: Bool, isForVoters: Bool = true) {
-        let isChange = isNew && !cluster.isObserver
-        let effects = isChange ? replicator.decide(placementInput(for: routing)) : []
+    private func publish(_ routing: Routing, after change: Change) {
+        // An observer holds no slots and does not vote.
+        let updatesLocalSlots = change.reassignsSlots && !cluster.isObserver
+        let effects = updatesLocalSlots ? replicator.decide(placementInput(for: routing)) : []
         // Voting under the old placement must stop before the new one becomes visible.
-        if isChange, isForVoters {
+        if updatesLocalSlots, change.affectsVoters {
             plugins.send(.willChangePlacement(routing))
         }
         let old = cluster.routing.placement
         let new = routing.placement
-        let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
+        var moved: [Slot] = []
+        if change.reassignsSlots {
+            moved = Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) }
+        }
         cluster.table.publish(routing)
 
         // Invalidate the near-cache entries of moved slots, because the new owners will not send invalidations for those entries. This must

@@ -61,7 +61,11 @@ extension Replicator {
         for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
             let fetched = await cluster.fetch(key, of: cache, from: other, timeout: Self.requestTimeout, orExpired: true)
             guard case .unknown = fetched else { return fetched }
-            guard (try? await ClusterClock.sleep(for: Self.fetchRetryDelay)) != nil else { break }
+            do {
+                try await ClusterClock.sleep(for: Self.fetchRetryDelay)
+            } catch {
+                break  // The task was cancelled.
+            }
         }
         return .unknown
     }

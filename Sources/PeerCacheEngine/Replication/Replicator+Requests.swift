@@ -97,7 +97,7 @@ extension Replicator {
                 cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
         }
-        return isComplete
-            ? .pulled(finishedSlotCount: result.finishedSlotCount, nextBucket: result.nextBucket, bytes: result.receivedBytes) : .none
+        guard isComplete else { return .none }
+        return .pulled(finishedSlotCount: result.finishedSlotCount, nextBucket: result.nextBucket, bytes: result.receivedBytes)
     }
 }

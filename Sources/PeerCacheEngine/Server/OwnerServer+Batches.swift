@@ -6,12 +6,6 @@ extension OwnerServer {
         let key: HashedKey
     }
 
-    /// The byte that a `writeMany` response has for each pair. The caller retries a skipped pair individually.
-    private enum PairStatus: UInt8 {
-        case written = 0
-        case skipped = 1
-    }
-
     func serveGetMany(_ request: CacheRequest, usesNear: Bool) {
         guard let keys = WireKeys(request.message.body) else {
             request.reply.reject(.malformed)
@@ -130,7 +124,8 @@ extension OwnerServer {
     /// Returns the monotonic time by which a batch's loads should end. A tenth of the request's timeout is reserved for the network.
     private func loadDeadline(of request: CacheRequest) -> MonotonicTime {
         guard let timeout = request.message.timeout else { return .distantFuture }
-        return ClusterClock.monotonicNow + (timeout / 10 * 9)
+        let tenth = timeout / 10
+        return ClusterClock.monotonicNow + tenth * 9
     }
 
     /// Loads one key of a batch. Throws if the batch must not continue.
