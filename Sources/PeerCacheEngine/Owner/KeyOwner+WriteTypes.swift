@@ -1,0 +1,60 @@
+/// The input and the result of the write path in `KeyOwner+Writes.swift`.
+extension KeyOwner {
+    /// The parameters of a write at the owner.
+    package struct Write {
+        package var content: Content
+        /// The remote caller's deadline in cluster time, or `nil` for a local caller. The owner refuses the write after this
+        /// time. Otherwise, an owner that resumes after a pause could apply old requests. These would overwrite writes that the next owner
+        /// has acknowledged in the meantime.
+        package var writeLimit: WallTime?
+        /// The time at which a remote caller began this attempt. It is zero if the ``WriteFence`` does not apply to the write.
+        var start = Stamp.zero
+        /// For an update, the state of the key from which the new value was computed.
+        package var versionedValue: VersionedValue?
+        /// For a journal replay, the stamp of the journaled write. The replay removes the key's entry only if it is older than this stamp.
+        package var olderThan: Stamp?
+        /// Whether other regions are not notified. This applies to a write from another region, because that region notifies all others.
+        package var staysInRegion = false
+
+        /// Whether the caller is in this process.
+        var isCallerLocal: Bool { writeLimit == nil }
+
+        package init(
+            content: Content,
+            writeLimit: WallTime? = nil,
+            start: Stamp = .zero,
+            versionedValue: VersionedValue? = nil,
+            olderThan: Stamp? = nil
+        ) {
+            self.content = content
+            self.writeLimit = writeLimit
+            self.start = start
+            self.versionedValue = versionedValue
+            self.olderThan = olderThan
+        }
+    }
+
+    /// The result of applying a write to the owner's store.
+    package struct Stored {
+        /// The next step, such as replicating the write or rejecting the request.
+        package var step: OwnerWrite.Step
+        package var stamp = Stamp.zero
+        /// The key's replicas, apart from this peer.
+        var others: [PeerID] = []
+
+        package var status: ResponseStatus {
+            switch step {
+            case .replicate:
+                .ok
+            case .superseded:
+                .superseded
+            case .tooLate:
+                .tooLate
+            case .conflict:
+                .conflict
+            case .refuse:
+                .notOwner
+            }
+        }
+    }
+}
