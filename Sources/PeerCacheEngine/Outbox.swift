@@ -119,6 +119,11 @@ package struct Outbox: Sendable {
         clears[key.cache] != nil || changes[key] != nil
     }
 
+    /// The number of bytes that a queued key counts against the memory limit.
+    private static func byteCount(of key: OwnedKey) -> Int {
+        key.bytes.count + bookkeepingBytesPerKey
+    }
+
     // MARK: Queuing
 
     /// Queues a changed key.
@@ -136,7 +141,7 @@ package struct Outbox: Sendable {
         }
         changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), unfinishedWrites: isInProgress ? 1 : 0)
         schedule(key)
-        usedBytes += key.bytes.count + Self.bookkeepingBytesPerKey
+        usedBytes += Self.byteCount(of: key)
         guard usedBytes > bytesMax else { return true }
         for cache in Set(changes.keys.map(\.cache)) {
             clear(cache, upTo: highestStamp)
@@ -174,7 +179,7 @@ package struct Outbox: Sendable {
         }
         for (key, pending) in changes where key.cache == cache {
             guard pending.value.stamp <= stamp, !pending.isInFlight else { continue }
-            usedBytes -= key.bytes.count + Self.bookkeepingBytesPerKey
+            usedBytes -= Self.byteCount(of: key)
             changes[key] = nil
             clears[cache]?.waiters += pending.waiters
         }
@@ -255,7 +260,7 @@ package struct Outbox: Sendable {
             }
             waiters += pending.waiters
             changes[change.key] = nil
-            usedBytes -= change.key.bytes.count + Self.bookkeepingBytesPerKey
+            usedBytes -= Self.byteCount(of: change.key)
         }
         return waiters
     }

@@ -131,9 +131,12 @@ package final class Auditor: Sendable {
             state.lastRoundAt = now
             // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
             sweeps = dependencyNode.hasDependents
-            let sampleCount = sweeps ? schedule.keys / 2 : schedule.keys
-            work.sampledHashes = sampler.takeSample(of: sampleCount, from: &state.cursor)
-            work.sweepCount = sweeps ? schedule.keys - work.sampledHashes.count : 0
+            if sweeps {
+                work.sampledHashes = sampler.takeSample(of: schedule.keys / 2, from: &state.cursor)
+                work.sweepCount = schedule.keys - work.sampledHashes.count
+            } else {
+                work.sampledHashes = sampler.takeSample(of: schedule.keys, from: &state.cursor)
+            }
         }
 
         guard !work.suspects.isEmpty || !work.sampledHashes.isEmpty || sweeps else { return nil }
@@ -165,7 +168,7 @@ package final class Auditor: Sendable {
         let suspects = state.withLock(\.suspects)
         guard suspects.count < Self.keysMax else { return false }
         guard !suspects.contains(where: { $0.key.hash == key.hash }) else { return false }
-        let retainedBytes = suspects.reduce(0) { $0 + ($1.source.bytes?.capacity ?? 0) }
+        let retainedBytes = suspects.reduce(0) { total, suspect in total + (suspect.source.bytes?.capacity ?? 0) }
         return retainedBytes < Self.suspectBytesMax
     }
 
@@ -180,7 +183,10 @@ package final class Auditor: Sendable {
         let now = cluster.time
         updateSummary(now: now) { $0.checked += 1 }
         guard comparer.differs(entry, from: source) else { return }
-        let grace = schedule.grace + (cache.hasLaggingSource ? cache.options.sourceLag : .zero)
+        var grace = schedule.grace
+        if cache.hasLaggingSource {
+            grace += cache.options.sourceLag
+        }
         let dueAt = now + TimeSpan(grace).roundedUpToMilliseconds
         enqueue(Suspect(key: key, stamp: entry.stamp, source: source, placement: placement, dueAt: dueAt))
     }

@@ -209,13 +209,21 @@ package final class KeyLister: Sendable {
             }
             return replicator.availability(of: slot) != .owner
         }
+        // A query without slots asks for the slots that this peer owns.
+        func isWanted(_ slot: Slot) -> Bool {
+            if query.slots.isEmpty {
+                return routing.isReplica(slot, copies: 1)
+            }
+            return query.slots.contains(slot)
+        }
         let listing = store.keys(
             of: cache.index,
             from: query.next,
             now: entries.freshnessCutoff(at: cluster.clock.tick()),
-            isWanted: { slot in query.slots.isEmpty ? routing.isReplica(slot, copies: 1) : query.slots.contains(slot) },
+            isWanted: isWanted,
             incomplete: SlotSet(incomplete)
         )
+        // Check again, because slots may have moved during the scan.
         return cluster.routing.digest == placement ? listing : nil
     }
 

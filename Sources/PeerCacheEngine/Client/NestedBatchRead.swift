@@ -29,7 +29,7 @@ struct NestedBatchRead: Sendable {
     /// How long a batch loader that reads its own cache waits for other peers before it starts a private load.
     private static let remoteDelay = Duration.milliseconds(100)
 
-    /// Returns `nil` unless the cache has a batch loader.
+    /// Returns `nil` if the cache has no batch loader, or if the loads are nested too deeply.
     /// - Parameter context: The context of the loader that is reading.
     init?(
         in context: LoadContext,
@@ -43,6 +43,7 @@ struct NestedBatchRead: Sendable {
         fencedReader: FencedReader
     ) {
         guard let loader = cache.loader, let batcher = loader.batcher else { return nil }
+        // The first comparison avoids asking the batcher while the nesting is shallow.
         guard context.depth < Self.depthMax || context.depth < Self.depthMax + batcher.largestRunningBatch else { return nil }
         self.cluster = cluster
         self.cache = cache

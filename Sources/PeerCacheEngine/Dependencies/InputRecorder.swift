@@ -18,8 +18,9 @@ package final class InputRecorder: Sendable {
 
         mutating func insert(_ added: some Sequence<HashedTag>) {
             tags.formUnion(added)
-            hasOverflowed = hasOverflowed || tags.count > ValueTags.countMax
-            if tags.count > ValueTags.countMax || tags.contains(.anyInput) || tags.contains(.wildcard) {
+            let hasTooMany = tags.count > ValueTags.countMax
+            hasOverflowed = hasOverflowed || hasTooMany
+            if hasTooMany || tags.contains(.anyInput) || tags.contains(.wildcard) {
                 tags = [.anyInput]
             }
         }

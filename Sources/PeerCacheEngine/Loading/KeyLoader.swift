@@ -231,12 +231,18 @@ package final class KeyLoader: Sendable {
         intent: ReadIntent,
         waiter: @escaping SingleFlight.Waiter
     ) -> WaiterID {
-        guard cluster.routing.isOwned(key.hash), cache.isStrict || replicator.isServing(key.hash) else {
+        guard mayLoadAsOwner(key) else {
             waiter(.notServing)
             return .noWaiter
         }
         var replacement = fences.missCheckingTags { tagFence in self.miss(key, known: max(stamp, tagFence), replacing: stamp) }
         replacement.canLoad = intent.callerCanLoad
         return loads.join(replacement, waiter: waiter)
+    }
+
+    /// Whether this peer owns the key. In a primary-backup cache, it must also be serving the key's slot.
+    private func mayLoadAsOwner(_ key: HashedKey) -> Bool {
+        guard cluster.routing.isOwned(key.hash) else { return false }
+        return cache.isStrict || replicator.isServing(key.hash)
     }
 }

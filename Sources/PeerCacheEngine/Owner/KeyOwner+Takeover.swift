@@ -46,7 +46,7 @@ extension KeyOwner {
         let fetched = await cluster.fetch(key, of: cache, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
         guard case .found(var found) = fetched else { return nil }
 
-        // Use the value only if the local store would keep it. Otherwise, this peer already knows of a later change.
+        // The source may have missed a removal that this peer knows about, so use the value only if the local store would keep it.
         let id = cache.id(key.hash)
         let version = cache.version(of: found)
         let isCurrent = key.bytes.withUnsafeBytes { keyBytes in

@@ -141,8 +141,8 @@ extension KeyOwner {
         let (result, stamp) = key.withView { view in
             write.content.withView { content in
                 entries.write(content, to: view) { latestStamp in
-                    isBlocked =
-                        isLockedOut(of: key, lockToken: lockToken, heldKeyLock: holdsKeyLock) || writes.fence.rejects(start: write.start)
+                    let isLocked = isLockedOut(of: key, lockToken: lockToken, heldKeyLock: holdsKeyLock)
+                    isBlocked = isLocked || writes.fence.rejects(start: write.start)
                     if isBlocked {
                         return nil
                     }

@@ -51,6 +51,32 @@ package final class UpdateQueue: WaitQueue {
         var lockCount = 0
         var isStopped = false
 
+        /// Removes and returns the waiter with this token, if it is still queued.
+        mutating func removeWaiter(for key: [UInt8], token: UInt64) -> Waiter? {
+            let index = queues[key]?.waiting.firstIndex { $0.holder.token == token }
+            guard let index else { return nil }
+            return queues[key]?.waiting.remove(at: index)
+        }
+
+        /// Releases the key's lock if `token` holds it, and returns the waiter that becomes the new holder.
+        mutating func passLock(of key: [UInt8], from token: UInt64) -> Waiter? {
+            guard var queue = queues[key], queue.holder.token == token else { return nil }
+            queues[key] = nil
+            if queue.holder.lock != nil {
+                lockCount -= 1
+            }
+            guard !queue.waiting.isEmpty else { return nil }
+
+            let next = queue.waiting.removeFirst()
+            queue.holder = next.holder
+            queue.since = ClusterClock.monotonicNow
+            queues[key] = queue
+            if next.holder.lock != nil {
+                lockCount += 1
+            }
+            return next
+        }
+
         /// Removes and returns the waiters whose deadline has passed.
         mutating func removeTimedOutWaiters(at now: MonotonicTime) -> [Waiter] {
             func hasTimedOut(_ waiter: Waiter) -> Bool {
@@ -114,25 +140,10 @@ package final class UpdateQueue: WaitQueue {
     /// Releases a lock and grants it to the next waiter. If `lockToken` is still queued, cancels that wait. Repeated calls are ignored.
     package func release(_ key: [UInt8], _ lockToken: UInt64) {
         guard lockToken != Self.noLock else { return }
-        var abandoned: Waiter?
-        let next: Waiter? = update { state in
-            if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.token == lockToken }) {
-                abandoned = state.queues[key]?.waiting.remove(at: index)
-            }
-            guard var queue = state.queues[key], queue.holder.token == lockToken else { return nil }
-            state.queues[key] = nil
-            if queue.holder.lock != nil {
-                state.lockCount -= 1
-            }
-            guard !queue.waiting.isEmpty else { return nil }
-            let next = queue.waiting.removeFirst()
-            queue.holder = next.holder
-            queue.since = ClusterClock.monotonicNow
-            state.queues[key] = queue
-            if next.holder.lock != nil {
-                state.lockCount += 1
-            }
-            return next
+        let (abandoned, next) = update { state in
+            let abandoned = state.removeWaiter(for: key, token: lockToken)
+            let next = state.passLock(of: key, from: lockToken)
+            return (abandoned, next)
         }
         abandoned?.continuation.resume(returning: Self.noLock)
         if let next {
