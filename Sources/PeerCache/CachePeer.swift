@@ -89,7 +89,7 @@ public final class CachePeer: Service, Sendable {
 
         let caches = engine.caches
         let callers = engine.callers
-        let outboxBytes = configuration.outboxBytes
+        let outboxBytes = configuration.memoryBudget.outboxBytes
         voters = VoterDriver(cluster: cluster, caches: caches, replicator: engine.replicator, configuration: validated.voters) {
             [weak updater = engine.updater] in updater?.cachesChanged(isStrict: true)
         }
@@ -171,7 +171,7 @@ public final class CachePeer: Service, Sendable {
                 default:
                     break
                 }
-                MembershipLog.write(event, view, cluster.clock, to: cluster.logger)
+                MembershipLog.write(event, view: view, clock: cluster.clock, to: cluster.logger)
                 guard let event = PeerEvent(event) else { return }
                 broadcast.send(event) {
                     let members = view()?.members ?? []

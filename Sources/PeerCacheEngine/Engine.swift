@@ -2,22 +2,6 @@
 ///
 /// No component refers back to the engine. Each receives its dependencies in its initializer.
 package final class Engine: Sendable {
-    /// The shares of a peer's memory budget that the engine's components get.
-    private struct MemoryShares {
-        private static let nearEntryBytesMin = 128
-        private static let nearEntriesMin = 16
-
-        let totalBytes: Int
-
-        // An eighth of the memory is split between the near cache and the sharer directory, which records which peers near-cache each key.
-        // The directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
-        var sharerBytes: Int { totalBytes / 64 }
-        var nearBytes: Int { totalBytes / 8 - sharerBytes }
-        var nearEntries: Int { max(Self.nearEntriesMin, nearBytes / Self.nearEntryBytesMin) }
-        var pendingRemovalBytes: Int { totalBytes / 16 }
-        var journalBytes: Int { totalBytes / 64 }
-    }
-
     /// The limits for the cleanup that one tick does.
     private enum TickLimits {
         static let expiredEntries = 100_000
@@ -64,8 +48,8 @@ package final class Engine: Sendable {
         loaders = TaskOwner(countMax: loadsMax)
         batches = TaskOwner(countMax: loadsMax)
 
-        let memory = MemoryShares(totalBytes: memoryBytes)
-        let near = NearStore(limits: .init(entriesMax: memory.nearEntries, costMax: memory.nearBytes))
+        let memory = MemoryBudget(totalBytes: memoryBytes)
+        let near = NearStore(limits: .init(entriesMax: memory.nearEntriesMax, costMax: memory.nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: memory.sharerBytes)
 
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.

@@ -173,7 +173,8 @@ import PeerCacheTestTraits
             member(1, .alive), member(2, .suspect), member(3, .dead, secondsAgo: 30), member(4, .dead, secondsAgo: 3600), member(5, .left),
             former,
         ]
-        MembershipLog.write(.isolated, { MembershipView(me: me, members: members, version: 1, digest: 0) }, ClusterClock(), to: log.logger)
+        let view = MembershipView(me: me, members: members, version: 1, digest: 0)
+        MembershipLog.write(.isolated, view: { view }, clock: ClusterClock(), to: log.logger)
         #expect(log.lines.count == 1)
         #expect(log.lines[0].contains("10.0.0.2:7600 suspect, 10.0.0.3:7600 dead for 3"), "\(log.lines)")
         #expect(!log.lines[0].contains("10.0.0.4"))

@@ -3,9 +3,10 @@ internal import PeerCacheEngine
 /// Logs membership events. Arrivals and departures are logged as info, problems that need attention as warnings, and the rest as debug.
 enum MembershipLog {
     private static let listedMembersMax = 10
-    private static let recentDeathSecondsMax = 120
+    private static let recentDeathAgeMax = TimeSpan.seconds(120)
 
-    static func write(_ event: MembershipEvent, _ view: () -> MembershipView?, _ clock: ClusterClock, to logger: Logger) {
+    /// - Parameter view: Returns the current members. It is called only for an event whose message lists them.
+    static func write(_ event: MembershipEvent, view: () -> MembershipView?, clock: ClusterClock, to logger: Logger) {
         switch event {
         case .joined(let record):
             logger.info("peer joined", metadata: metadata(record))
@@ -43,8 +44,9 @@ enum MembershipLog {
                 metadata: [LogKey.address.rawValue: "\(address)", LogKey.reason.rawValue: "\(reason)"]
             )
         case .clockSkew(let address):
+            let skewSecondsMax = ClusterTime.offsetMax / .seconds(1)
             logger.warning(
-                "Clock skew with a peer exceeds 10 s; check time synchronization (NTP) on both hosts",
+                "Clock skew with a peer exceeds \(skewSecondsMax) s; check time synchronization (NTP) on both hosts",
                 metadata: [LogKey.address.rawValue: "\(address)"]
             )
         case .duplicateIdentity:
@@ -67,8 +69,10 @@ enum MembershipLog {
             case .suspect:
                 return "\(member.record.address) suspect"
             case .dead:
-                let seconds = max(.zero, now - member.since.time) / .seconds(1)
-                return seconds <= recentDeathSecondsMax ? "\(member.record.address) dead for \(seconds) s" : nil
+                let age = max(.zero, now - member.since.time)
+                let wholeSeconds = age / .seconds(1)
+                guard TimeSpan.seconds(1) * wholeSeconds <= recentDeathAgeMax else { return nil }
+                return "\(member.record.address) dead for \(wholeSeconds) s"
             case .alive, .leaving, .left:
                 return nil
             }
