@@ -9,7 +9,7 @@ final class ChannelPlugin: Plugin, MetricSource {
     private struct State {
         /// The open connections on which a peer has said goodbye. No message is lost when they close.
         var finishedConnections: Set<ObjectIdentifier> = []
-        var checkedAt = MonotonicTime.zero
+        var membersCheckedAt = MonotonicTime.zero
         var deadSenders = DeadSenderNotices()
         var isClosed = false
     }
@@ -56,7 +56,7 @@ final class ChannelPlugin: Plugin, MetricSource {
             for connection in cluster.directory.all() {
                 reportGaps(to: connection)
             }
-            checkMembers()
+            reportLossesAndPrunePeers()
             for hub in hubs.all {
                 hub.warnOfTopicMismatch()
             }
@@ -94,19 +94,24 @@ final class ChannelPlugin: Plugin, MetricSource {
         }
     }
 
-    /// Tells a peer about the messages that it was not sent. Returns false if a notice could not be queued.
+    /// Tells a peer about the messages that it was not sent. Stops and returns false if a notice could not be queued.
     @discardableResult
     private func reportGaps(to connection: PeerConnection) -> Bool {
-        hubs.all.allSatisfy { $0.reportGap(to: connection) }
+        for hub in hubs.all {
+            let isReported = hub.reportGap(to: connection)
+            guard isReported else { return false }
+        }
+        return true
     }
 
-    /// Reports a loss if a member is dead or has been disconnected for a while, because that member cannot send its `gap` packet.
-    private func checkMembers() {
-        let now = ClusterClock.monotonicNow
+    /// Reports a loss if a member is dead or has been disconnected for a while, because that member cannot send its `gap` packet. Also
+    /// makes the hubs forget the peers that have gone. This runs at most once per `disconnectedInterval`.
+    private func reportLossesAndPrunePeers() {
+        let monotonicNow = ClusterClock.monotonicNow
         let routing = cluster.routing
         let isDue = state.withLock { state in
-            guard now - state.checkedAt >= Self.disconnectedInterval else { return false }
-            state.checkedAt = now
+            guard monotonicNow - state.membersCheckedAt >= Self.disconnectedInterval else { return false }
+            state.membersCheckedAt = monotonicNow
             return true
         }
         guard isDue, let view = routing.view else { return }
@@ -114,17 +119,24 @@ final class ChannelPlugin: Plugin, MetricSource {
         let isAnyDisconnected = view.members.contains { member in
             guard member.status.isPlaced, member.record.id != routing.me else { return false }
             guard let disconnectedSince = cluster.directory.disconnectedSince(member.record.id) else { return false }
-            return now - disconnectedSince >= Self.disconnectedInterval
+            return monotonicNow - disconnectedSince >= Self.disconnectedInterval
         }
-        let clock = cluster.now
-        let isNoticeDue = state.withLock { $0.deadSenders.isDue(view, clock: clock, now: now) }
+        let clusterNow = cluster.now
+        let isNoticeDue = state.withLock { $0.deadSenders.takeDueNotice(in: view, clusterNow: clusterNow, monotonicNow: monotonicNow) }
 
         for hub in hubs.all {
             if isAnyDisconnected || isNoticeDue {
                 hub.reportLoss()
             }
-            hub.keepPeers { view.member($0)?.status.isPresent == true || cluster.directory.connection(to: $0) != nil }
+            hub.keepPeers { isPresentOrConnected($0, in: view) }
         }
+    }
+
+    private func isPresentOrConnected(_ peer: PeerID, in view: MembershipView) -> Bool {
+        if let member = view.member(peer), member.status.isPresent {
+            return true
+        }
+        return cluster.directory.connection(to: peer) != nil
     }
 
     var metrics: [PluginMetric] {

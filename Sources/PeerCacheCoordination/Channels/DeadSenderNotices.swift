@@ -20,13 +20,12 @@ struct DeadSenderNotices {
     private var diedAt = MonotonicTime.zero
     private var noticedAt = MonotonicTime.zero
 
-    /// - Parameters:
-    ///   - clock: The cluster's time, in which the view records deaths.
-    ///   - now: The monotonic time.
-    mutating func isDue(_ view: MembershipView, clock: Stamp, now: MonotonicTime) -> Bool {
+    /// Returns whether a notice is due, and if so, records it as given.
+    /// - Parameter clusterNow: The cluster's time, in which the view records deaths.
+    mutating func takeDueNotice(in view: MembershipView, clusterNow: Stamp, monotonicNow: MonotonicTime) -> Bool {
         if let death = Self.lastDeath(in: view) {
             if death != latest {
-                startNotices(for: death, clock: clock, now: now)
+                startNotices(for: death, clusterNow: clusterNow, monotonicNow: monotonicNow)
             }
         } else if let id = latest?.id, view.member(id) != nil {
             // The member has returned or was replaced. If the view has merely purged it, the notices continue.
@@ -35,16 +34,16 @@ struct DeadSenderNotices {
 
         guard latest != nil else { return false }
         let interval = max(Self.firstInterval, noticedAt - diedAt)
-        guard now - noticedAt >= interval else { return false }
-        noticedAt = now
+        guard monotonicNow - noticedAt >= interval else { return false }
+        noticedAt = monotonicNow
         return true
     }
 
-    private mutating func startNotices(for death: Death, clock: Stamp, now: MonotonicTime) {
-        let age = min(max(.zero, clock.time - death.since.time), Self.ageMax)
+    private mutating func startNotices(for death: Death, clusterNow: Stamp, monotonicNow: MonotonicTime) {
+        let age = min(max(.zero, clusterNow.time - death.since.time), Self.ageMax)
         latest = death
-        diedAt = now - age
-        noticedAt = now
+        diedAt = monotonicNow - age
+        noticedAt = monotonicNow
     }
 
     /// Returns the most recent death of a member whose address no later member has used.

@@ -198,7 +198,14 @@ public struct Singleton: Service, Sendable {
         var own = LeaseRecord(peer: peer.id, claimant: claimant, token: lease.token, isRestricted: isRestrictedObserver)
         var delay = SingletonLease.renewalInterval
         var isStored = lease.wasGranted
-        while (try? await ClusterClock.sleep(for: delay)) != nil, lease.isHeld {
+        while true {
+            do {
+                try await ClusterClock.sleep(for: delay)
+            } catch {
+                return  // The task was cancelled.
+            }
+            guard lease.isHeld else { return }
+
             own.renewals += 1
             let requestedAt = ClusterClock.continuousNow
             // Without a majority, the lease cannot be stored. Extend it locally for as long as the other instance stays unresponsive.

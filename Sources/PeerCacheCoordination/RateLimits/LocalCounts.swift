@@ -44,18 +44,18 @@ final class LocalCounts: Sendable {
         var retryAt: [PeerID: MonotonicTime] = [:]
         var placementDigest: UInt64 = 0
 
-        func entry(_ id: UInt64) -> Entry? {
-            recent[id] ?? older[id]
+        func entry(for keyHash: UInt64) -> Entry? {
+            recent[keyHash] ?? older[keyHash]
         }
 
         func isRecheckDue(_ entry: Entry) -> Bool {
             keysAdded >= entry.recheckAtKeysAdded || ClusterClock.monotonicNow >= entry.recheckAt
         }
 
-        mutating func store(_ window: RateWindow, _ id: UInt64) {
+        mutating func store(_ window: RateWindow, for keyHash: UInt64) {
             let recheckAt = ClusterClock.monotonicNow + LocalCounts.recheckInterval
             let entry = Entry(window: window, recheckAt: recheckAt, recheckAtKeysAdded: keysAdded + LocalCounts.recheckAfterKeys)
-            let previous = recent.updateValue(entry, forKey: id)
+            let previous = recent.updateValue(entry, forKey: keyHash)
             if previous == nil {
                 keysAdded += 1
             }
@@ -75,9 +75,9 @@ final class LocalCounts: Sendable {
     // MARK: Windows
 
     /// Denies a request if the key's recently confirmed window has no room for it, or if no window could have.
-    func lookUp(_ request: RateLimitRequest, _ id: UInt64, now: WallTime) -> Lookup {
+    func lookUp(_ request: RateLimitRequest, keyHash: UInt64, now: WallTime) -> Lookup {
         state.withLock { state -> Lookup in
-            let entry = state.entry(id)
+            let entry = state.entry(for: keyHash)
             var lastSeen = entry?.window ?? RateWindow()
             if now >= lastSeen.start + request.period {
                 // An owner whose clock is behind would consider this window open, and restore its count.
@@ -97,11 +97,11 @@ final class LocalCounts: Sendable {
     }
 
     /// Counts a request without the owner.
-    func take(_ request: RateLimitRequest, _ id: UInt64, now: WallTime) -> RateLimitAnswer {
+    func take(_ request: RateLimitRequest, keyHash: UInt64, now: WallTime) -> RateLimitAnswer {
         state.withLock { state in
-            var window = state.entry(id)?.window ?? RateWindow()
+            var window = state.entry(for: keyHash)?.window ?? RateWindow()
             var answer = window.take(request, now: now)
-            state.store(window, id)
+            state.store(window, for: keyHash)
             answer.isLocal = true
             return answer
         }
@@ -110,11 +110,11 @@ final class LocalCounts: Sendable {
     /// Remembers the owner's answer.
     /// - Parameter askedAt: The time at which the request began. Measuring from then ensures that the local window never outlasts the
     ///   owner's window.
-    func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, _ id: UInt64, askedAt: WallTime, from owner: PeerID) {
+    func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, keyHash: UInt64, askedAt: WallTime, from owner: PeerID) {
         let end = askedAt + answer.timeLeft
         let window = RateWindow(start: end - request.period, count: answer.count)
         state.withLock { state in
-            state.store(window, id)
+            state.store(window, for: keyHash)
             if !state.retryAt.isEmpty {
                 state.retryAt[owner] = nil
             }
@@ -123,9 +123,10 @@ final class LocalCounts: Sendable {
 
     // MARK: Failed owners
 
-    /// Returns whether to send a request to this owner. After a failure, only one request at a time waits for the owner.
+    /// Returns whether to send a request to this owner. After a failure, only one request at a time waits for the owner, so admitting a
+    /// request postpones the next one.
     /// - Parameter timeout: How long that request can take.
-    func mayAsk(_ owner: PeerID, placement: UInt64, timeout: TimeSpan) -> Bool {
+    func admitRequest(to owner: PeerID, placement: UInt64, timeout: TimeSpan) -> Bool {
         state.withLock { state in
             guard state.placementDigest == placement, let retryAt = state.retryAt[owner] else { return true }
             let now = ClusterClock.monotonicNow

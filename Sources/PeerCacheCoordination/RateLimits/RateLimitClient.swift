@@ -6,9 +6,9 @@ struct RateLimitClient: Sendable {
     let local: LocalCounts
     private var cluster: Cluster { cache.cluster }
 
-    /// - Parameter id: The hash of the application's key.
-    func take(_ id: UInt64, _ request: RateLimitRequest) async -> RateLimitAnswer {
-        let answer = await decide(id, request)
+    /// - Parameter keyHash: The hash of the application's key.
+    func take(_ keyHash: UInt64, _ request: RateLimitRequest) async -> RateLimitAnswer {
+        let answer = await decide(keyHash, request)
         local.counters.add(answer.isAllowed ? .allowed : .denied)
         if answer.isLocal {
             local.counters.add(.local)
@@ -17,36 +17,37 @@ struct RateLimitClient: Sendable {
     }
 
     /// Gives a request's cost back, and returns whether the owner has confirmed that.
-    func refund(_ id: UInt64, _ request: RateLimitRequest) async -> Bool {
+    func refund(_ keyHash: UInt64, _ request: RateLimitRequest) async -> Bool {
         guard request.cost > 0 else { return true }
-        let answer = await decide(id, request.asRefund)
+        let answer = await decide(keyHash, request.asRefund)
         return !answer.isLocal
     }
 
-    private func decide(_ id: UInt64, _ request: RateLimitRequest) async -> RateLimitAnswer {
+    private func decide(_ keyHash: UInt64, _ request: RateLimitRequest) async -> RateLimitAnswer {
         let now = cluster.time
         var request = request
-        switch local.lookUp(request, id, now: now) {
+        switch local.lookUp(request, keyHash: keyHash, now: now) {
         case .denied(let denial):
             return denial
         case .askOwner(let lastSeen):
             request.lastSeen = lastSeen
         }
 
-        let keyBytes = withUnsafeBytes(of: id.bigEndian) { Array($0) }
+        let keyBytes = withUnsafeBytes(of: keyHash.bigEndian) { Array($0) }
         let key = cache.descriptor.key(keyBytes)
         let routing = cluster.routing
         let owner = routing.owner(key.hash) ?? routing.me
-        if local.mayAsk(owner, placement: routing.digest, timeout: cluster.callTimeout) {
+        let isAdmitted = local.admitRequest(to: owner, placement: routing.digest, timeout: cluster.callTimeout)
+        if isAdmitted {
             do {
                 let answer = try await askIgnoringCancellation(key, request)
-                local.record(answer, to: request, id, askedAt: now, from: owner)
+                local.record(answer, to: request, keyHash: keyHash, askedAt: now, from: owner)
                 return answer
             } catch {
                 recordFailure(error, of: owner, placement: routing.digest)
             }
         }
-        return local.take(request, id, now: cluster.time)
+        return local.take(request, keyHash: keyHash, now: cluster.time)
     }
 
     private func recordFailure(_ error: any Error, of owner: PeerID, placement: UInt64) {

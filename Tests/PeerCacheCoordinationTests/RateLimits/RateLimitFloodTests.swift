@@ -58,8 +58,8 @@ import Testing
     @Test func callerWhoseClockIsAheadDoesNotRestoreAnEndedWindow() {
         let local = LocalCounts()
         var request = RateLimitRequest(limit: 1, period: .milliseconds(1000), cost: 1)
-        _ = local.take(request, 1, now: WallTime(milliseconds: 10_000))
-        guard case .askOwner(let lastSeen) = local.lookUp(request, 1, now: WallTime(milliseconds: 11_200)) else {
+        _ = local.take(request, keyHash: 1, now: WallTime(milliseconds: 10_000))
+        guard case .askOwner(let lastSeen) = local.lookUp(request, keyHash: 1, now: WallTime(milliseconds: 11_200)) else {
             Issue.record("The request was denied after its window had ended.")
             return
         }
