@@ -20,9 +20,6 @@ package final class RedisTierStore: TierBackend {
         package let description: String
     }
 
-    /// The results of the write script, other than 1 for a stored record.
-    private static let newerRecordExists: Int64 = 0
-    private static let serverIsFull: Int64 = 2
     /// A connection accepts replies of at least this size, even if values are smaller, because `INFO` needs the room.
     private static let replyLimitMin = 1 << 20
 
@@ -116,10 +113,10 @@ package final class RedisTierStore: TierBackend {
             }
             return code
         }
-        if codes.contains(where: { $0 == Self.serverIsFull }) {
+        if codes.contains(RedisWriteScript.serverIsFull) {
             warnOfFullServer()
         }
-        return codes.map { $0 != Self.newerRecordExists }
+        return codes.map { $0 != RedisWriteScript.newerRecordExists }
     }
 
     // MARK: Connecting
@@ -158,7 +155,7 @@ package final class RedisTierStore: TierBackend {
         commands.append("SELECT", "\(address.database)")
         // Check that the server accepts writes. Deleting an unused key is a harmless way to test this.
         commands.append("DEL", "peercache:1:")
-        commands.append("SCRIPT", "LOAD", Self.script)
+        commands.append("SCRIPT", "LOAD", RedisWriteScript.source)
 
         let replies = try await connection.send(commands)
         try Self.throwFirstError(in: replies.prefix(authEnd))
@@ -176,66 +173,7 @@ package final class RedisTierStore: TierBackend {
         }
     }
 
-    /// Derives the dataset ID from the replies to `INFO`. In cluster mode, it also asks the server for the size of the cluster.
-    private static func readDatasetID(from replies: ArraySlice<RedisReply>, _ connection: RedisConnection) async throws -> String {
-        var fields = try info(replies)
-        if isCluster(fields) {
-            var query = RedisCommands()
-            query.append("CLUSTER", "INFO")
-            let clusterFields = try info(try await connection.send(query))
-            fields.merge(clusterFields) { old, _ in old }
-        }
-        return try datasetID(fields)
-    }
-
-    package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
-        var info: [Substring: Substring] = [:]
-        for reply in replies {
-            guard case .bytes(let bytes) = reply else {
-                throw serverError(reply)
-            }
-            for line in String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
-                guard let colon = line.firstIndex(of: ":") else { continue }
-                info[line[..<colon]] = line[line.index(after: colon)...]
-            }
-        }
-        return info
-    }
-
-    private static func mode(_ info: [Substring: Substring]) -> Substring? {
-        info["redis_mode"] ?? info["server_mode"]
-    }
-
-    private static func isCluster(_ info: [Substring: Substring]) -> Bool {
-        mode(info) == "cluster"
-    }
-
-    static let replicationIDSeparator = " master_replid:"
-
-    /// Derives the dataset ID from the `run_id` and the replication ID in `INFO`. The `run_id` differs between servers and changes on
-    /// restart. The replication ID is needed because a server that was briefly a replica has another server's data but the same `run_id`.
-    package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
-        if mode(info) == "sentinel" {
-            throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)")
-        }
-        // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
-        if isCluster(info), info["cluster_size"] != "1" {
-            throw ServerError(description: "this server is part of a cluster: \(RedisAddress.singleServerAdvice)")
-        }
-        if let role = info["role"], role != "master" {
-            throw ServerError(description: "this server is a replica: \(RedisAddress.singleServerAdvice)")
-        }
-        switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
-        case ("", ""):
-            throw ServerError(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
-        case ("", let id), (let id, ""):
-            return String(id)
-        case (let run, let replication):
-            return "\(run)\(Self.replicationIDSeparator)\(replication)"
-        }
-    }
-
-    private static func serverError(_ reply: RedisReply) -> ServerError {
+    static func serverError(_ reply: RedisReply) -> ServerError {
         guard case .error(let text) = reply else {
             return ServerError(description: "the server sent a reply of an unexpected type")
         }
@@ -258,30 +196,6 @@ package final class RedisTierStore: TierBackend {
             logger.warning("Tier server is out of memory; set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
         }
     }
-
-    // MARK: Writing
-
-    /// A Lua script that stores a record unless a newer one exists. It returns 1 if it stored the record, 0 if a newer one exists, and 2 if
-    /// the server is full. A full server still allows deletes, so in that case the script replaces the old record with a tombstone. Stamps
-    /// are compared byte by byte, because Lua's string comparison depends on the server's locale.
-    private static let script = """
-        local key, new, life = KEYS[1], ARGV[1], ARGV[2]
-        local old = redis.call('GETRANGE', key, 1, 12)
-        for i = 1, #old do
-          local there, here = string.byte(old, i), string.byte(new, i + 1)
-          if there > here then return 0 end
-          if there < here then break end
-        end
-        local answer
-        if life == '0' then answer = redis.pcall('SET', key, new) else answer = redis.pcall('SET', key, new, 'PX', life) end
-        if not answer['err'] then return 1 end
-        if not string.find(answer['err'], 'memory', 1, true) then return answer end
-        if #old > 0 then
-          redis.call('DEL', key)
-          redis.pcall('SET', key, string.sub(new, 1, 13), 'PX', '600000')
-        end
-        return 2
-        """
 }
 
 extension RedisReply {

@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
 /// The plug-in that makes all calls to the backing store (`tier.md`). It manages the connection, the operations in flight, and the outbox
-/// of unsent changes. Reads are in `Tier+Read.swift`, and writes are in `Tier+Write.swift`.
+/// of unsent changes. Reads are in `Tier+Read.swift`, writes in `Tier+Write.swift`, and watermarks in `Tier+Watermarks.swift`.
 package final class Tier: Plugin {
     /// A store operation that is in flight.
     fileprivate struct Call: Sendable {

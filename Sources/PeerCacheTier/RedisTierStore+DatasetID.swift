@@ -1,0 +1,63 @@
+package import PeerCacheRedisClient
+
+/// Identifies a server's data from its replies to `INFO`, and rejects servers that cannot serve as a tier.
+extension RedisTierStore {
+    /// Derives the dataset ID from the replies to `INFO`. In cluster mode, it also asks the server for the size of the cluster.
+    static func readDatasetID(from replies: ArraySlice<RedisReply>, _ connection: RedisConnection) async throws -> String {
+        var fields = try info(replies)
+        if isCluster(fields) {
+            var query = RedisCommands()
+            query.append("CLUSTER", "INFO")
+            let clusterFields = try info(try await connection.send(query))
+            fields.merge(clusterFields) { old, _ in old }
+        }
+        return try datasetID(fields)
+    }
+
+    package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
+        var info: [Substring: Substring] = [:]
+        for reply in replies {
+            guard case .bytes(let bytes) = reply else {
+                throw serverError(reply)
+            }
+            for line in String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
+                guard let colon = line.firstIndex(of: ":") else { continue }
+                info[line[..<colon]] = line[line.index(after: colon)...]
+            }
+        }
+        return info
+    }
+
+    private static func mode(_ info: [Substring: Substring]) -> Substring? {
+        info["redis_mode"] ?? info["server_mode"]
+    }
+
+    private static func isCluster(_ info: [Substring: Substring]) -> Bool {
+        mode(info) == "cluster"
+    }
+
+    static let replicationIDSeparator = " master_replid:"
+
+    /// Derives the dataset ID from the `run_id` and the replication ID in `INFO`. The `run_id` differs between servers and changes on
+    /// restart. The replication ID is needed because a server that was briefly a replica has another server's data but the same `run_id`.
+    package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
+        if mode(info) == "sentinel" {
+            throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)")
+        }
+        // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
+        if isCluster(info), info["cluster_size"] != "1" {
+            throw ServerError(description: "this server is part of a cluster: \(RedisAddress.singleServerAdvice)")
+        }
+        if let role = info["role"], role != "master" {
+            throw ServerError(description: "this server is a replica: \(RedisAddress.singleServerAdvice)")
+        }
+        switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
+        case ("", ""):
+            throw ServerError(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
+        case ("", let id), (let id, ""):
+            return String(id)
+        case (let run, let replication):
+            return "\(run)\(Self.replicationIDSeparator)\(replication)"
+        }
+    }
+}
