@@ -1,0 +1,83 @@
+internal import PeerCacheEngine
+internal import PeerCacheQuorum
+
+/// Checks that this peer can support a new cache's options, and applies them to the store.
+extension CachePeer {
+    /// Validates the options, registers the cache in the store, and returns its index there.
+    func registerInStore(_ name: String, options: CacheOptions, types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
+        try options.validate(cache: name)
+        if let sizes = options.quorumSizes, !cluster.lifecycle.isAlone {
+            try check(sizes, cache: name)
+        }
+        guard options.tier != true || configuration.tier != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration"
+            )
+        }
+        guard options.acrossRegions != .values || configuration.otherRegions.count <= 1 else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\": acrossRegions is .values, but there are \(configuration.otherRegions.count) other regions; "
+                    + "values can be replicated to only one, so use .removals"
+            )
+        }
+        do throws(StoreError) {
+            let index = try engine.store.register(name)
+            engine.store.setWatermarkIsolated(options.quorumSizes == nil, index)
+            if types.isVersioned {
+                engine.store.setVersioned(index)
+            }
+            if options.staleWindow > .zero {
+                engine.store.setStaleWindow(index, to: options.staleWindow)
+            }
+            if let memoryMax = options.memoryMax {
+                try engine.store.setQuota(index, memoryMax.bytes)
+            }
+            if let share = ProtectedShare.forCache(named: name) {
+                try engine.store.protect(index, in: share)
+            }
+            return index
+        } catch {
+            throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))")
+        }
+    }
+
+    private func check(_ sizes: QuorumSizes, cache name: String) throws(PeerCacheError) {
+        guard configuration.minimumPeers != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\" is strict (readFrom + ackedBy > copies), and minimumPeers is nil; "
+                    + "set \(configuration.settingNames.minimumPeers) to more than half of the peers that you start, so that a "
+                    + "partitioned minority cannot form a new cluster"
+            )
+        }
+        guard sizes.sealQuorum(of: sizes.copies) < sizes.copies || configuration.strictResetAfter != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\" with copies \(sizes.copies), readFrom \(sizes.readFrom) and ackedBy \(sizes.ackedBy) cannot survive "
+                    + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2"
+            )
+        }
+        guard voters.votes(of: sizes) != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.quorumSizesMax) combinations of copies, readFrom "
+                    + "and ackedBy; use one of the existing combinations"
+            )
+        }
+    }
+
+    private static func advice(_ error: StoreError) -> String {
+        switch error {
+        case .tooManyCaches(let max):
+            "the limit of \(max) caches has been reached; register one cache for all tenants, and put the tenant into the key"
+        case .tooManyQuotas(let max):
+            "the limit of \(max) caches with a memoryMax has been reached; leave it nil for this cache"
+        case .noRoom:
+            "\(error); raise `memory`"
+        case .limitTooSmall, .invalidShards, .cacheNameTooLong, .noMemory:
+            "\(error)"
+        }
+    }
+}
