@@ -188,7 +188,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         Self.updateMembership(cluster.routing, &state.machine)
         let effects = state.machine.step(now: cluster.clock.now())
         for case .timeOut(let number) in effects {
-            state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within 60 s."))
+            let seconds = EverywhereMachine.loadTimeout / .seconds(1)
+            state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within \(seconds) s."))
         }
         return effects
     }
@@ -243,7 +244,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 let stamp = cluster.makeStamp(above: localStamp)
                 do {
                     let content = try await LoadContext().run { try await self.load() }
-                    self.handleLoadResult(number, content, stamp)
+                    self.handleLoadResult(number, content: content, stamp: stamp)
                 } catch {
                     self.handleLoadError(number, error)
                 }
@@ -255,7 +256,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    private func handleLoadResult(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
+    private func handleLoadResult(_ number: UInt64, content: Content, stamp: Stamp) {
         // Mark the load as finished and store its result under one lock. Otherwise a concurrent `step()` could see the old value with no
         // load running, and start another refresh.
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in

@@ -162,7 +162,8 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         let recordsInputs = waiter.context?.inputs != nil
         let keysMax = recordsInputs ? min(countMax, InputRecorder.batchKeysMax) : countMax
         let isAdded = state.withLock { state in
-            if state.joinOpenBatch(waiter, id: id, origin: origin, keysMax: keysMax) {
+            let hasJoined = state.joinOpenBatch(waiter, id: id, origin: origin, keysMax: keysMax)
+            if hasJoined {
                 return true
             }
             return startBatch(with: waiter, id: id, origin: origin, state: &state)
