@@ -1,14 +1,6 @@
 package import PeerCacheCore
 internal import Synchronization
 
-#if canImport(Glibc)
-internal import Glibc
-#elseif canImport(Musl)
-internal import Musl
-#elseif canImport(Darwin)
-internal import Darwin
-#endif
-
 /// Provides thread-safe access to this peer's ``ClusterTime`` and to the system's clocks. All other code reads the time through it.
 package final class ClusterClock: Sendable {
     private let time: Lock<ClusterTime>
@@ -128,6 +120,31 @@ package final class ClusterClock: Sendable {
         updateTime { $0.restart(at: adjustedNow) }
     }
 
+    /// Changes `time` under its lock, and keeps the lock-free copy of its offset up to date.
+    private func updateTime<Result>(_ body: (inout ClusterTime) -> Result) -> Result {
+        time.withLock { time in
+            let before = time.offset
+            let result = body(&time)
+            if time.offset != before {
+                offset.store(time.offset, ordering: .relaxed)
+            }
+            return result
+        }
+    }
+
+    // MARK: Host suspension
+
+    /// The two system clocks are not read at the same instant, so a small difference between them does not count as a suspension.
+    private static let suspensionMin = TimeSpan.milliseconds(50)
+    /// The total time for which the host has been suspended since it booted.
+    private static var suspendedNow: TimeSpan {
+        #if os(Linux)
+        continuousNow - monotonicNow
+        #else
+        .zero
+        #endif
+    }
+
     /// The total time for which the host has been suspended, as last observed by ``detectSuspension()``.
     package var suspendedTime: TimeSpan { suspended.load(ordering: .relaxed) }
 
@@ -147,69 +164,7 @@ package final class ClusterClock: Sendable {
         return true
     }
 
-    private func updateTime<Result>(_ body: (inout ClusterTime) -> Result) -> Result {
-        time.withLock { time in
-            let before = time.offset
-            let result = body(&time)
-            if time.offset != before {
-                offset.store(time.offset, ordering: .relaxed)
-            }
-            return result
-        }
-    }
-
-    // MARK: The system's clocks
-
-    /// The two system clocks are not read at the same instant, so a small difference between them does not count as a suspension.
-    private static let suspensionMin = TimeSpan.milliseconds(50)
-    /// The interval at which periodic work runs.
-    private static let tickInterval = TimeSpan.milliseconds(100)
-
-    private static var suspendedNow: TimeSpan {
-        #if os(Linux)
-        continuousNow - monotonicNow
-        #else
-        .zero
-        #endif
-    }
-
-    package static var monotonicNow: MonotonicTime { read(CLOCK_MONOTONIC) }
-
-    /// Like ``monotonicNow``, but keeps counting while the host is suspended. A hypervisor's suspend stops it too.
-    package static var continuousNow: MonotonicTime {
-        #if os(Linux)
-        read(CLOCK_BOOTTIME)
-        #else
-        monotonicNow
-        #endif
-    }
-
-    /// The CPU time of this process, in user and system mode.
-    package static var processTime: TimeSpan { readSystemClock(CLOCK_PROCESS_CPUTIME_ID) }
-
-    /// A much cheaper version of ``monotonicNow``, in whole milliseconds. It usually lags by one kernel tick (1 to 10 ms), but can lag by
-    /// more.
-    package static var coarseNow: MonotonicTime {
-        #if os(Linux)
-        read(CLOCK_MONOTONIC_COARSE).roundedDownToMilliseconds
-        #else
-        monotonicNow.roundedDownToMilliseconds
-        #endif
-    }
-
-    /// The time until the next 100 ms boundary. All periodic work runs on these boundaries, so that an idle peer wakes less often.
-    package static var untilNextTick: Duration {
-        let elapsedInTick = TimeSpan.nanoseconds(monotonicNow.nanoseconds % tickInterval.nanoseconds)
-        return (tickInterval - elapsedInTick).duration
-    }
-
-    /// The host's wall clock. It can jump at any time, so do not use it for timeouts.
-    package static var wallNow: WallTime {
-        if let runtime = CurrentRuntime.simulated {
-            return runtime.wallNow
-        }
-        return WallTime.distantPast + readSystemClock(CLOCK_REALTIME)
-    }
+    // MARK: Sleeping
 
     /// Suspends the task, on the simulated clock if there is one. Use this instead of `Task.sleep`, which tests cannot fast-forward.
     package static func sleep(for duration: Duration) async throws {
@@ -228,18 +183,4 @@ package final class ClusterClock: Sendable {
         try await ContinuousClock().sleep(until: deadline, tolerance: nil)
     }
 
-    /// Reads one of the system's monotonic clocks. A simulation has a single clock that stands for all of them.
-    private static func read(_ clock: clockid_t) -> MonotonicTime {
-        if let runtime = CurrentRuntime.simulated {
-            return runtime.monotonicNow
-        }
-        return MonotonicTime(nanoseconds: readSystemClock(clock).nanoseconds)
-    }
-
-    /// Returns the time since a system clock's origin.
-    private static func readSystemClock(_ clock: clockid_t) -> TimeSpan {
-        var time = timespec()
-        clock_gettime(clock, &time)
-        return TimeSpan.seconds(Int64(time.tv_sec)) + .nanoseconds(Int64(time.tv_nsec))
-    }
 }

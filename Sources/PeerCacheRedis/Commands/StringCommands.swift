@@ -163,53 +163,6 @@ extension Command {
 
     // MARK: Writing
 
-    /// The options that follow the key and the value of `SET`.
-    private struct SetOptions: Sendable {
-        enum Condition: Sendable {
-            case ifAbsent
-            case ifPresent
-        }
-
-        private(set) var ttl: Duration?
-        private(set) var keepsTTL = false
-        private(set) var condition: Condition?
-        private(set) var returnsOldValue = false
-
-        init(_ arguments: Arguments) throws(CommandError) {
-            var index = 3
-            while index < arguments.count {
-                if arguments.has("NX", at: index), condition == nil {
-                    condition = .ifAbsent
-                } else if arguments.has("XX", at: index), condition == nil {
-                    condition = .ifPresent
-                } else if arguments.has("GET", at: index) {
-                    returnsOldValue = true
-                } else if arguments.has("KEEPTTL", at: index), ttl == nil {
-                    keepsTTL = true
-                } else {
-                    guard ttl == nil, !keepsTTL else { throw .syntax }
-                    guard let parsedTTL = try Expiry.option(arguments, &index, "set") else { throw .syntax }
-                    ttl = parsedTTL
-                }
-                index += 1
-            }
-        }
-
-        /// Whether the command does not depend on the key's current state.
-        var isPlainWrite: Bool { condition == nil && !keepsTTL && !returnsOldValue }
-
-        func allowsWrite(keyExists: Bool) -> Bool {
-            switch condition {
-            case nil:
-                true
-            case .ifAbsent:
-                !keyExists
-            case .ifPresent:
-                keyExists
-            }
-        }
-    }
-
     private static func set(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let key = arguments.array(1)
         let value = arguments.buffer(2)

@@ -30,12 +30,12 @@ struct KeyRunner: Sendable {
     /// The size of the largest collection that is decoded on the event loop.
     private static let syncCollectionBytesMax = 4 << 10
 
-    private func state(_ stored: StoredValue?) -> KeyState {
+    func state(_ stored: StoredValue?) -> KeyState {
         KeyState(stored, limits)
     }
 
     /// Runs a read-only step on a value that has already been fetched. A nil value means that the key is missing.
-    private func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
+    func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
         var state = state(value.map { StoredValue(value: $0, ttl: nil) })
         return step.operation.run(&state)
     }
@@ -81,7 +81,7 @@ struct KeyRunner: Sendable {
     }
 
     /// Returns the plan's keys, except those that are too long to exist.
-    private func keys(of plan: KeyPlan) -> [[UInt8]] {
+    func keys(of plan: KeyPlan) -> [[UInt8]] {
         plan.steps.map(\.key).filter { $0.count <= limits.keyBytesMax }
     }
 
@@ -137,68 +137,6 @@ struct KeyRunner: Sendable {
         return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
     }
 
-    /// Reads several keys as one consistent snapshot. The keys are first read without locks. If any key was written during that read, all
-    /// keys are locked and read again. A strict cache always needs the locks, and uses the first read only to load missing keys.
-    private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
-        let skipsUnlockedRead = store.isStrict && !store.hasLoader
-        let start = ClusterClock.monotonicNow
-        let failedReadsBefore = store.failedReads
-        let replies: [Reply]
-        if skipsUnlockedRead {
-            replies = [Reply](repeating: .null, count: plan.steps.count)
-        } else {
-            replies = await run(plan.steps, progress.replies)
-        }
-        let reply = plan.combine(replies)
-
-        // The lock timeout normally starts now. However, an owner that did not answer the read will probably not answer the lock request
-        // either. In that case, count the time spent on the read towards the timeout.
-        let lockStart = store.failedReads == failedReadsBefore ? ClusterClock.monotonicNow : start
-        guard !reply.isError else { return reply }
-        if await store.areUnchanged(keys(of: plan), since: progress.startStamp) {
-            return reply
-        }
-
-        do {
-            guard let lockedReplies = try await readLocked(plan, since: lockStart, unlockedReplies: skipsUnlockedRead ? nil : replies)
-            else {
-                return reply
-            }
-            return plan.combine(lockedReplies)
-        } catch {
-            if let errorReply = errorReplyOrMiss(error) {
-                return errorReply
-            }
-            let misses = plan.steps.map { self.reply(to: $0, value: nil) }
-            return plan.combine(misses)
-        }
-    }
-
-    /// Reads a plan's keys under locks. Returns nil if an owner does not support locks.
-    /// - Parameter unlockedReplies: The replies of the first read, or nil if that read was skipped.
-    private func readLocked(_ plan: KeyPlan, since start: MonotonicTime, unlockedReplies: [Reply]?) async throws -> [Reply]? {
-        let keys = Array(Set(keys(of: plan)))
-        let deadline = limits.lockDeadline(keyCount: keys.count, since: start)
-        let locks = try await LockedKeys.retrying {
-            try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
-        }
-        guard let locks else { return nil }
-        // Locking has already read the values, so the locks are no longer needed.
-        locks.release(except: [])
-        if unlockedReplies == nil {
-            locks.countReads()
-        }
-
-        return plan.steps.enumerated().map { index, step in
-            var state = state(locks[step.key].stored)
-            // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
-            if let unlockedReplies, !state.exists, store.hasLoader {
-                return unlockedReplies[index]
-            }
-            return step.operation.run(&state)
-        }
-    }
-
     /// Runs a command whose keys cannot be locked. Each key changes atomically, but independently of the others.
     func runWithoutLocks(_ plan: KeyPlan) async -> Reply {
         guard let values = values(plan) else {
@@ -239,57 +177,6 @@ struct KeyRunner: Sendable {
             await change(pending, of: steps, &replies)
         }
         return replies.map { $0 ?? .null }
-    }
-
-    func run(_ batch: CommandBatch) async -> [Reply] {
-        let steps = batch.steps
-        guard steps.count != 1 else {
-            return await runEach(steps)
-        }
-
-        switch batch.kind {
-        case .store(let ttl):
-            return await storeBatch(steps, ttl: ttl)
-        // If there is a loader, do not batch. A failed batch is retried key by key, which would run the failing load a second time.
-        case .read where store.hasLoader:
-            return await runEach(steps)
-        case .read:
-            return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
-        }
-    }
-
-    private func storeBatch(_ steps: [KeyStep], ttl: Duration?) async -> [Reply] {
-        let values = steps.map { step in
-            guard case .store(let value, _) = step.operation else { return (step.key, ByteBuffer()) }
-            return (step.key, value)
-        }
-        let errors = await store.setEach(values, ttl: ttl)
-        return errors.map { error in
-            guard let error else { return .ok }
-            return .error(CommandError(error).text)
-        }
-    }
-
-    private func readBatch(_ steps: [KeyStep]) async -> [Reply] {
-        // If the batch fails, read each key separately so that one failing key does not affect the others.
-        guard let values = try? await store.getMany(steps.map(\.key)) else {
-            return await runEach(steps)
-        }
-        return zip(steps, values).map { reply(to: $0, value: $1).limited }
-    }
-
-    /// Runs the steps concurrently, each as a command of its own.
-    private func runEach(_ steps: [KeyStep]) async -> [Reply] {
-        await withTaskGroup(of: (Int, Reply?).self) { tasks in
-            for (index, step) in steps.enumerated() {
-                tasks.addTask { (index, await run([step], of: step.key).first) }
-            }
-            var replies = [Reply](repeating: .null, count: steps.count)
-            for await (index, reply) in tasks {
-                replies[index] = (reply ?? .null).limited
-            }
-            return replies
-        }
     }
 
     /// Reads the keys of the pending steps in batches, and stops with an error once the values exceed the limit for a reply.
@@ -368,7 +255,7 @@ struct KeyRunner: Sendable {
     }
 
     /// Runs the steps on one key as a single read or atomic change.
-    private func run(_ steps: [KeyStep], of key: [UInt8], _ totalBytes: ReplyBytes = .init()) async -> [Reply] {
+    func run(_ steps: [KeyStep], of key: [UInt8], _ totalBytes: ReplyBytes = .init()) async -> [Reply] {
         let keyBytes = Atomic(0)
         do {
             if steps.count == 1, case .store(let value, let ttl) = steps[0].operation, !Expiry.isImmediate(ttl) {
@@ -404,7 +291,7 @@ struct KeyRunner: Sendable {
 
     /// Returns the error reply for a failed read, or nil if the failure should be reported as a miss. Most failures become misses, because
     /// every program handles a miss but few handle cache errors.
-    private func errorReplyOrMiss(_ error: any Error) -> Reply? {
+    func errorReplyOrMiss(_ error: any Error) -> Reply? {
         let code = (error as? PeerCacheError)?.code
         if error is LockedKeys.TooLarge || code == .incompatibleCache || code == .invalidConfiguration {
             return .error(CommandError(error).text)

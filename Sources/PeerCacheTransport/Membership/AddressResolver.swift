@@ -1,15 +1,6 @@
-internal import CPeerCacheServiceRecords
 package import NIOCore
 internal import NIOPosix
 package import PeerCacheCore
-
-#if canImport(Glibc)
-internal import Glibc
-#elseif canImport(Musl)
-internal import Musl
-#elseif canImport(Darwin)
-internal import Darwin
-#endif
 
 /// Resolves host names for discovery and binding. The system's resolver can block for half a minute, so lookups run concurrently on a
 /// dedicated thread pool. Names that are not resolved in time are omitted.
@@ -18,10 +9,6 @@ package enum AddressResolver {
 
     /// The timeout for one resolution. For a service, it covers the lookup of the SRV records and of all their targets.
     package static let lookupTimeout = Duration.seconds(5)
-    /// The maximum number of SRV records that are read for one service.
-    private static let servicesMax = 1024
-    /// The result of `peercache_services` if the name or its records do not exist.
-    private static let unknownServiceCode: CInt = -2
     /// The number of lookups that can block at the same time.
     private static let threadCount = 8
     private static let threads = {
@@ -136,75 +123,6 @@ package enum AddressResolver {
             }
         }
         return results
-    }
-
-    // MARK: Blocking lookups
-
-    private static func serviceTargets(of name: String, serverPort: UInt16) throws -> [PeerAddress] {
-        var records = [peercache_service](repeating: peercache_service(), count: servicesMax)
-        var reason: UnsafePointer<CChar>?
-        let found = peercache_services(name, serverPort, &records, CInt(servicesMax), &reason)
-        guard found >= 0 else {
-            let description = reason.map { String(cString: $0) }
-            throw AddressResolutionError(host: name, reason: description ?? "unknown", isNameUnknown: found == unknownServiceCode)
-        }
-        return records.prefix(Int(found)).map { PeerAddress(host: targetName($0), port: $0.port) }
-    }
-
-    private static func targetName(_ record: peercache_service) -> String {
-        withUnsafeBytes(of: record.target, string(fromNullTerminated:))
-    }
-
-    private static func string(fromNullTerminated buffer: UnsafeRawBufferPointer) -> String {
-        let bytes = buffer.prefix { $0 != 0 }
-        return String(decoding: bytes, as: UTF8.self)
-    }
-
-    #if canImport(Darwin)
-    private static let unknownNameCodes: [CInt] = [EAI_NONAME, EAI_NODATA]
-    #else
-    /// `EAI_NODATA` means that the name has no address. It is -5 in both glibc and musl, but Swift does not import this GNU extension.
-    private static let unknownNameCodes: [CInt] = [EAI_NONAME, -5]
-    #endif
-
-    /// Resolves a name with `getaddrinfo`, which blocks the thread.
-    package static let systemLookUp: LookUp = { host, port in
-        var hints = addrinfo()
-        hints.ai_family = AF_UNSPEC
-        #if canImport(Glibc)
-        hints.ai_socktype = CInt(SOCK_STREAM.rawValue)
-        #else
-        hints.ai_socktype = CInt(SOCK_STREAM)
-        #endif
-        var list: UnsafeMutablePointer<addrinfo>?
-        let code = getaddrinfo(host, nil, &hints, &list)
-        guard code == 0 else {
-            throw AddressResolutionError(
-                host: host,
-                reason: String(cString: gai_strerror(code)),
-                isNameUnknown: unknownNameCodes.contains(code)
-            )
-        }
-        defer { freeaddrinfo(list) }
-
-        var found: [PeerAddress] = []
-        var next = list
-        while let entry = next?.pointee {
-            next = entry.ai_next
-            guard let numericHost = numericHost(of: entry) else { continue }
-            let address = PeerAddress(host: numericHost, port: port)
-            if !found.contains(address) {
-                found.append(address)
-            }
-        }
-        return found
-    }
-
-    private static func numericHost(of entry: addrinfo) -> String? {
-        var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-        let code = getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
-        guard code == 0 else { return nil }
-        return text.withUnsafeBytes(string(fromNullTerminated:))
     }
 
     // MARK: Routes

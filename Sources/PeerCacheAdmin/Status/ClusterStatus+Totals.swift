@@ -1,0 +1,109 @@
+/// Combines the statistics that the peers reported into those of the whole cluster.
+extension ClusterStatus {
+    /// The statistics of every cache, starting with the most frequently read.
+    var caches: [CacheTotals] {
+        var totalsByName: [String: CacheTotals] = [:]
+        for peer in reported {
+            for cache in peer.caches {
+                var totals = totalsByName[cache.name] ?? CacheTotals(name: cache.name, isStrict: cache.isStrict, copies: cache.copies)
+                totals.add(cache, window: peer.rateWindow)
+                totalsByName[cache.name] = totals
+            }
+        }
+
+        // The second sort is stable, so caches with equal rates stay in the order of their names.
+        let sortedByName = totalsByName.values.sorted(naturallyBy: \.name)
+        return sortedByName.sorted { $0.readCount > $1.readCount }
+    }
+
+    /// The cluster's hit ratio, and its estimated value with half or twice the memory. Nil if there were no reads or no peer has estimates.
+    var hitRatios: HitRatios? {
+        let reports = reported.filter { $0.hitsLostByHalf != nil }
+        guard !reports.isEmpty else { return nil }
+
+        var lostPerSecond = 0.0
+        var gainedPerSecond = 0.0
+        for report in reports {
+            lostPerSecond += (report.hitsLostByHalf ?? 0) / report.rateWindow
+            gainedPerSecond += (report.hitsGainedByDouble ?? 0) / report.rateWindow
+        }
+        let totals = Self.totals(caches)
+        return HitRatios(reads: totals.readCount, hits: totals.hits, lost: lostPerSecond, gained: gainedPerSecond)
+    }
+
+    static func totals(_ caches: [CacheTotals]) -> CacheTotals {
+        var totals = CacheTotals(name: "", isStrict: false, copies: 0)
+        for cache in caches {
+            totals.add(cache)
+        }
+        return totals
+    }
+
+    /// A copy of this status with all secret keys removed from the lists of hot keys. Peers on earlier versions still report secret keys.
+    var withoutSecretKeys: ClusterStatus {
+        let secretCaches = reported.flatMap(\.caches).filter { $0.keysAreSecret == true }
+        let secretNames = Set(secretCaches.map(\.name))
+        var status = self
+        for index in members.indices {
+            status.members[index].reported?.hotKeys.removeAll { secretNames.contains($0.cache) }
+        }
+        return status
+    }
+
+    /// The hot keys of all peers, starting with the most frequently read. Each share refers to the reads of the whole cluster.
+    var hotKeys: [PeerStatus.HotKey] {
+        var sums: [String: PeerStatus.HotKey] = [:]
+        for key in reported.flatMap(\.hotKeys) {
+            let id = "\(key.cache)\u{0}\(key.key)"
+            var sum = sums[id] ?? PeerStatus.HotKey(cache: key.cache, key: key.key, share: 0, readsPerSecond: 0)
+            sum.readsPerSecond += key.readsPerSecond
+            sums[id] = sum
+        }
+
+        var keys = Array(sums.values)
+        let totalReadsPerSecond = reported.reduce(0) { $0 + $1.readsPerSecond }
+        if totalReadsPerSecond > 0 {
+            for index in keys.indices {
+                keys[index].share = min(1, keys[index].readsPerSecond / totalReadsPerSecond)
+            }
+        }
+
+        return keys.sorted { left, right in
+            if left.readsPerSecond != right.readsPerSecond {
+                return left.readsPerSecond > right.readsPerSecond
+            }
+            return (left.cache, left.key) < (right.cache, right.key)
+        }
+    }
+
+    /// Sums the peers' read or load counts for each ten-second period, oldest first.
+    func trend(_ path: KeyPath<PeerStatus, [UInt64]>) -> [UInt64] {
+        let trends = reported.map { $0[keyPath: path] }
+        let periodCount = trends.map(\.count).max() ?? 0
+        var sums = [UInt64](repeating: 0, count: periodCount)
+        for trend in trends {
+            // All trends end now, but a peer that started recently has fewer periods.
+            let firstPeriod = periodCount - trend.count
+            for (index, value) in trend.enumerated() {
+                sums[firstPeriod + index] &+= value
+            }
+        }
+        return sums
+    }
+}
+
+extension PeerStatus {
+    /// The seconds by which to divide a count to get a rate. It is at least one, so that a peer that has just started shows no spike.
+    var rateWindow: Double { max(1, window) }
+
+    var readsPerSecond: Double {
+        let reads = caches.reduce(0) { $0 + Double($1.readCount) }
+        return reads / rateWindow
+    }
+
+    /// The fraction of the store's memory limit that is in use, 0...1.
+    var memoryUtilization: Double {
+        guard storeLimit > 0 else { return 0 }
+        return min(1, Double(storeBytes) / Double(storeLimit))
+    }
+}
