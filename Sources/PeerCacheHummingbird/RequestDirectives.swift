@@ -81,14 +81,19 @@ struct RequestDirectives {
 extension String {
     /// The entity tags in an `If-None-Match` header. A quoted tag may contain commas.
     fileprivate var entityTags: [Substring] {
+        var tags: [Substring] = []
+        var tagStart = startIndex
         var isQuoted = false
-        let tags = split { character in
-            if character == "\"" {
+        for position in indices {
+            if self[position] == "\"" {
                 isQuoted.toggle()
+            } else if self[position] == ",", !isQuoted {
+                tags.append(self[tagStart..<position])
+                tagStart = index(after: position)
             }
-            return character == "," && !isQuoted
         }
-        return tags.map(\.trimmed)
+        tags.append(self[tagStart...])
+        return tags.filter { !$0.isEmpty }.map(\.trimmed)
     }
 }
 

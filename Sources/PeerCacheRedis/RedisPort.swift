@@ -52,6 +52,8 @@ public final class RedisPort: Service, Sendable {
     private static let backlog: Int32 = 511
     /// How long a shutdown waits for the commands in flight.
     private static let drainTimeout = TimeSpan.seconds(2)
+    /// How often a shutdown checks whether all connections have closed.
+    private static let drainPollInterval = Duration.milliseconds(5)
 
     private let peer: CachePeer
     private let host: String
@@ -151,6 +153,7 @@ public final class RedisPort: Service, Sendable {
         state.withLock { $0.listener = listener }
     }
 
+    /// Registers a new connection and returns its handler. Beyond the connection limit, that handler only refuses the client.
     private func admit(_ channel: any Channel) -> any ChannelHandler & SendableMetatype {
         let count = server.connections.wrappingAdd(1, ordering: .relaxed).newValue
         let id = server.totalConnections.wrappingAdd(1, ordering: .relaxed).newValue
@@ -187,7 +190,7 @@ public final class RedisPort: Service, Sendable {
 
         let deadline = ClusterClock.monotonicNow + Self.drainTimeout
         while !connections.isEmpty, ClusterClock.monotonicNow < deadline, !Task.isCancelled {
-            try? await ClusterClock.sleep(for: .milliseconds(5))
+            try? await ClusterClock.sleep(for: Self.drainPollInterval)
         }
 
         await server.commits.close()

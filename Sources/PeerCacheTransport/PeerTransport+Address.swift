@@ -123,10 +123,9 @@ extension PeerTransport {
         let devices = (try? System.enumerateDevices()) ?? []
         let interfaceHosts = devices.compactMap { $0.address?.ipAddress }
         let routeHosts = await localHosts(towards: Self.defaultRouteProbes, for: listener)
-        for host in routeHosts + interfaceHosts where listener.isReachable(at: host) && !host.isLinkLocalIPv4 {
-            return host
-        }
-        return listener.loopbackHost
+        let candidates = routeHosts + interfaceHosts
+        let usable = candidates.first { listener.isReachable(at: $0) && !$0.isLinkLocalIPv4 }
+        return usable ?? listener.loopbackHost
     }
 }
 

@@ -193,7 +193,8 @@ extension PeerTransport {
         }
         let id = admitted.id
         channel.closeFuture.whenComplete { _ in self.admission.channelClosed(id) }
-        return track(channel) ? id : nil
+        let isTracked = track(channel)
+        return isTracked ? id : nil
     }
 
     /// Remembers the channel until it closes, so that stopping can close it. Returns `false` if the transport has already stopped.

@@ -10,7 +10,7 @@ struct AdminPage: Sendable {
         var refreshes = true
     }
 
-    static let refreshSeconds = 5
+    private static let refreshInterval = Duration.seconds(5)
 
     let status: ClusterStatus
     let caches: [CacheTotals]
@@ -29,8 +29,9 @@ struct AdminPage: Sendable {
         var refreshTag = HTML.none
         var refreshNote = ""
         if content.refreshes {
-            refreshTag = "<meta http-equiv=\"refresh\" content=\"\(Self.refreshSeconds)\">"
-            refreshNote = "This page refreshes every \(Self.refreshSeconds) seconds."
+            let seconds = Int(Self.refreshInterval.components.seconds)
+            refreshTag = "<meta http-equiv=\"refresh\" content=\"\(seconds)\">"
+            refreshNote = "This page refreshes every \(seconds) seconds."
         }
         let level = worstLevel
         return """

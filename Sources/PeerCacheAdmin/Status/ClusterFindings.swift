@@ -6,9 +6,11 @@ extension ClusterStatus {
     /// Member lists differ briefly during a deploy. If they differ for this long, the cluster is considered partitioned.
     private static let convergenceSeconds = 20
     /// The time within which a supervisor is expected to restart a dead process.
-    static let restartSeconds = 120
+    private static let restartSeconds = 120
     /// The delay of invalidations to a remote region above which the region is reported.
     private static let regionDelayMillisecondsMax: Int64 = 10_000
+    /// The delay of invalidations to a remote region from which an operator should act.
+    private static let urgentRegionDelaySeconds = 120
 
     /// All findings, starting with those that need an operator. A healthy cluster gets a single `good` finding in addition to any advice.
     var findings: [Finding] {
@@ -162,7 +164,7 @@ extension ClusterStatus {
             return .moving(title: title, detail: "The region is unreachable.")
         }
         let detail = "The oldest has been queued for \(NumberFormat.span(seconds: seconds)), so that region may serve stale values."
-        if seconds < Self.restartSeconds {
+        if seconds < Self.urgentRegionDelaySeconds {
             return .moving(title: title, detail: detail)
         }
         return .wrong(title: title, detail: detail, remedy: "Check that the peers of both regions can reach each other.")

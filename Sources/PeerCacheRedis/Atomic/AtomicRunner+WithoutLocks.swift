@@ -22,11 +22,11 @@ extension AtomicRunner {
             try record(stored, of: key)
         }
 
-        var outcome = try evaluate(states)
+        var evaluation = try evaluate(states)
         var pending = order
         var written: Set<DatabaseKey> = []
         while let key = pending.popLast() {
-            if written.contains(key) || outcome.space.change(of: key) == .keep {
+            if written.contains(key) || evaluation.space.change(of: key) == .keep {
                 continue
             }
             do {
@@ -34,19 +34,19 @@ extension AtomicRunner {
                     // The key was written after it was read. Run the body again, and revisit all keys that are not written yet.
                     if stored?.stamp != states[key]?.stamp {
                         try record(stored, of: key)
-                        outcome = try evaluate(states)
+                        evaluation = try evaluate(states)
                         pending = order
                     }
-                    return (outcome.space.change(of: key), ())
+                    return (evaluation.space.change(of: key), ())
                 }
             } catch _ where !written.isEmpty {
                 // Some keys are already written. Do not reply with nil or `TRYAGAIN`, because the client would retry and write them twice.
                 return .error("ERR the command may have written only some of its keys: one of them was changed or became unavailable")
             }
-            if outcome.space.change(of: key) != .keep {
+            if evaluation.space.change(of: key) != .keep {
                 written.insert(key)
             }
         }
-        return outcome.reply
+        return evaluation.reply
     }
 }

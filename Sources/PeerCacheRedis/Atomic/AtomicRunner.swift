@@ -8,8 +8,19 @@ internal import PeerCacheTransport
 /// its body and writes the changes.
 struct AtomicRunner {
     typealias Interruption = AtomicCommand.Interruption
-    /// The keys of one database.
-    private typealias KeyGroup = (key: Int, value: [DatabaseKey])
+
+    /// A command's keys in one database.
+    private struct KeyGroup {
+        let database: Int
+        let keys: [DatabaseKey]
+    }
+
+    /// The result of running the command's body, before anything is written.
+    struct Evaluation {
+        let reply: Reply
+        /// The keys as the body has left them.
+        let space: KeySpace
+    }
 
     /// The maximum number of keys that a script may use without listing them in `KEYS`. Each such key makes the script run again.
     private static let undeclaredKeysMax = 256
@@ -59,10 +70,11 @@ struct AtomicRunner {
         return .error("ERR a script can use at most \(Self.undeclaredKeysMax) keys that are not in KEYS")
     }
 
-    func evaluate(_ states: [DatabaseKey: KeyState]) throws(Interruption) -> (reply: Reply, space: KeySpace) {
+    /// Runs the command's body on the given states in memory.
+    func evaluate(_ states: [DatabaseKey: KeyState]) throws(Interruption) -> Evaluation {
         var space = KeySpace(states, server.limits)
         let reply = try command.body(&space)
-        return (reply, space)
+        return Evaluation(reply: reply, space: space)
     }
 
     // MARK: Single-key commands
@@ -73,9 +85,9 @@ struct AtomicRunner {
         let interruption = Lock(Interruption.aborted(.null))
         let change: ChangeQueue.Body = { state in
             do throws(Interruption) {
-                let (reply, space) = try evaluate([key: state])
-                state = space.states[key] ?? state
-                return [reply]
+                let evaluation = try evaluate([key: state])
+                state = evaluation.space.states[key] ?? state
+                return [evaluation.reply]
             } catch {
                 interruption.withLock { $0 = error }
                 return []
@@ -96,15 +108,23 @@ struct AtomicRunner {
         for database in groups.keys where !command.plainDatabases.contains(database) {
             try server.store(database).refuseIfStrict()
         }
-        // To avoid deadlocks, every port must lock caches in the same order. Sort by name, because ports may number their databases
-        // differently. Lock strict caches first, because locking a strict cache may wait for a placement change. If this command already
-        // held locks in a primary-backup cache, those locks would block the placement change.
-        func rank(_ database: Int) -> (Int, String) {
-            (server.store(database).isStrict ? 0 : 1, server.databases[database].name)
-        }
-        let ordered = groups.sorted { rank($0.key) < rank($1.key) }
+        let unordered = groups.map { KeyGroup(database: $0.key, keys: $0.value) }
+        let ordered = unordered.sorted { isLocked($0.database, before: $1.database) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
         return try await LockedKeys.retrying { try await runLocked(keys, inOrder: ordered, until: deadline) }
+    }
+
+    /// Defines the order in which caches are locked. To avoid deadlocks, every port must use the same order.
+    ///
+    /// Strict caches come first, because locking a strict cache may wait for a placement change. If this command already held locks in a
+    /// primary-backup cache, those locks would block the placement change.
+    private func isLocked(_ database: Int, before other: Int) -> Bool {
+        let isStrict = server.store(database).isStrict
+        if isStrict != server.store(other).isStrict {
+            return isStrict
+        }
+        // Compare the names, because ports may number their databases differently.
+        return server.databases[database].name < server.databases[other].name
     }
 
     private func runLocked(
@@ -116,16 +136,16 @@ struct AtomicRunner {
         var states: [DatabaseKey: KeyState] = [:]
         defer { Self.release(&locks) }
 
-        for (database, databaseKeys) in groups {
-            guard let lock = try await lock(databaseKeys, in: database, until: deadline) else {
+        for group in groups {
+            guard let lock = try await lock(group.keys, in: group.database, until: deadline) else {
                 Self.release(&locks)
                 if let runWithoutLocks = command.runWithoutLocks {
                     return await runWithoutLocks()
                 }
                 return try await runKeyByKey(Array(keys))
             }
-            locks[database] = lock
-            for key in databaseKeys {
+            locks[group.database] = lock
+            for key in group.keys {
                 let entry = lock[key.bytes]
                 if command.watched?.hasChanged(key, KeyVersion(entry)) == true {
                     return .nullList
@@ -134,11 +154,11 @@ struct AtomicRunner {
             }
         }
 
-        let (reply, space) = try evaluate(states)
-        if let failure = await commit(keys, from: space, &locks, lockDeadline: deadline) {
+        let evaluation = try evaluate(states)
+        if let failure = await commit(keys, from: evaluation.space, &locks, lockDeadline: deadline) {
             return failure
         }
-        return reply
+        return evaluation.reply
     }
 
     /// Locks and reads keys of one database. Returns nil if an owner does not support key locks.

@@ -3,10 +3,9 @@ internal import PeerCacheCore
 extension Duration {
     /// The number of whole milliseconds. On overflow, the result is a large value to which the current time can still be added.
     var milliseconds: Int64 {
-        let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
         let (seconds, attoseconds) = components
         let (whole, isTooLarge) = seconds.multipliedReportingOverflow(by: 1000)
         guard !isTooLarge else { return .max / 2 }
-        return whole + attoseconds / attosecondsPerMillisecond
+        return whole + attoseconds / Self.attosecondsPerMillisecond
     }
 }

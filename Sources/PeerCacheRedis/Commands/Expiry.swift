@@ -23,11 +23,18 @@ enum Expiry {
         case unixEpoch
     }
 
-    private static let options: [(word: StaticString, unit: Unit, origin: Origin)] = [
-        ("EX", .seconds, .now),
-        ("PX", .milliseconds, .now),
-        ("EXAT", .seconds, .unixEpoch),
-        ("PXAT", .milliseconds, .unixEpoch),
+    /// An option of `SET` or `GETEX` that is followed by an expiry.
+    private struct Option {
+        let word: StaticString
+        let unit: Unit
+        let origin: Origin
+    }
+
+    private static let options = [
+        Option(word: "EX", unit: .seconds, origin: .now),
+        Option(word: "PX", unit: .milliseconds, origin: .now),
+        Option(word: "EXAT", unit: .seconds, origin: .unixEpoch),
+        Option(word: "PXAT", unit: .milliseconds, origin: .unixEpoch),
     ]
 
     /// The wall clock as it appears in commands and replies, which is in milliseconds since 1970.

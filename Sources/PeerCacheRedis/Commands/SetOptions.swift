@@ -5,13 +5,16 @@ struct SetOptions: Sendable {
         case ifPresent
     }
 
+    /// The first option follows the command's name, the key and the value.
+    private static let firstOptionIndex = 3
+
     private(set) var ttl: Duration?
     private(set) var keepsTTL = false
     private(set) var condition: Condition?
     private(set) var returnsOldValue = false
 
     init(_ arguments: Arguments) throws(CommandError) {
-        var index = 3
+        var index = Self.firstOptionIndex
         while index < arguments.count {
             if arguments.has("NX", at: index), condition == nil {
                 condition = .ifAbsent

@@ -204,8 +204,13 @@ extension Command {
         }
     }
 
+    /// Returns whether every key has a value. The count is then odd, because it includes the command's name.
+    private static func hasWholePairs(_ arguments: Arguments) -> Bool {
+        arguments.count % 2 == 1
+    }
+
     private static func mset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        guard arguments.count % 2 == 1 else {
+        guard hasWholePairs(arguments) else {
             throw .wrongCount("mset")
         }
         let steps = stride(from: 1, to: arguments.count, by: 2).map { index in
@@ -215,7 +220,7 @@ extension Command {
     }
 
     private static func msetnx(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        guard arguments.count % 2 == 1 else {
+        guard hasWholePairs(arguments) else {
             throw .wrongCount("msetnx")
         }
         let plan = try mset(arguments)
@@ -226,8 +231,9 @@ extension Command {
                 keys: keys,
                 needsValues: false,
                 body: { space throws(AtomicCommand.Interruption) in
-                    for key in keys where try space.update(key, { $0.exists }) {
-                        return .integer(0)
+                    for key in keys {
+                        let exists = try space.update(key) { $0.exists }
+                        guard !exists else { return .integer(0) }
                     }
                     let reply = try space.run(plan, in: database)
                     return reply.isError ? reply : .integer(1)
@@ -250,16 +256,7 @@ extension Command {
             guard offset <= Int64(state.limits.valueBytesMax - patch.readableBytes) else {
                 throw CommandError("ERR string exceeds maximum allowed size, which is \(state.limits.valueBytesMax) bytes here")
             }
-            let start = Int(offset)
-            let gap = start - value.readableBytes
-            if gap > 0 {
-                value.writeRepeatingByte(0, count: gap)
-            }
-            value.setBuffer(patch, at: value.readerIndex + start)
-            let end = value.readerIndex + start + patch.readableBytes
-            if end > value.writerIndex {
-                value.moveWriterIndex(to: end)
-            }
+            value.overwrite(at: Int(offset), with: patch)
             state.replace(value)
             return .integer(Int64(value.readableBytes))
         }
@@ -329,6 +326,21 @@ extension KeyOperation {
             let sum = try CheckedArithmetic.sum(old, number)
             state.replace(ByteBuffer(string: String(sum)))
             return .integer(sum)
+        }
+    }
+}
+
+extension ByteBuffer {
+    /// Writes `patch` at an offset into the readable bytes. If the offset is past their end, the gap is filled with zeros.
+    fileprivate mutating func overwrite(at offset: Int, with patch: ByteBuffer) {
+        let gap = offset - readableBytes
+        if gap > 0 {
+            writeRepeatingByte(0, count: gap)
+        }
+        setBuffer(patch, at: readerIndex + offset)
+        let end = readerIndex + offset + patch.readableBytes
+        if end > writerIndex {
+            moveWriterIndex(to: end)
         }
     }
 }

@@ -8,10 +8,6 @@ final class RedisHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// The upper bound for `window`, the number of commands that a client may have in flight. Large replies shrink `window`.
-    private static let inFlightMax = 128
-    /// A reply above this size halves `window`, and any other reply widens it by one.
-    private static let largeReplyBytes = 64 << 10
     /// No new command starts while the client's commands in flight total this many bytes.
     private static let inFlightBytesMax = 1 << 20
     /// No new command starts while the client's queued replies total this many bytes.
@@ -45,13 +41,13 @@ final class RedisHandler: ChannelInboundHandler {
     private var countedBytes = 0
     /// The total size of the commands that are running in tasks or waiting in `batches`.
     private var inFlightBytes = 0
-    /// The current limit on commands in flight. It starts low because the size of a reply is unknown until the reply arrives.
-    private var window = 4
+    private var window = CommandWindow()
     private var isWritable = true
     private var isReading = true
     /// Whether the connection is shutting down, in which case no further commands start.
     private var isDraining = false
     private var isClosed = false
+    /// Whether `processPending` is running. A recursive call only sets `needsAnotherPass`.
     private var isProcessing = false
     private var needsAnotherPass = false
     /// The timer that closes the connection after `writeTimeout` or `closeTimeout`. Only one of the two runs at a time.
@@ -142,7 +138,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     private var canStartCommand: Bool {
         guard isWritable, blocked == nil, rollback == nil else { return false }
-        return queue.count < window && queue.waitingBytes < Self.queuedReplyBytesMax && inFlightBytes < Self.inFlightBytesMax
+        return queue.count < window.size && queue.waitingBytes < Self.queuedReplyBytesMax && inFlightBytes < Self.inFlightBytesMax
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
@@ -339,6 +335,8 @@ final class RedisHandler: ChannelInboundHandler {
             }
         }
         guard taskID == nil else { return }
+
+        // The task did not start, so its commands must be answered here.
         let refusal = Reply.error("TRYAGAIN the server is overloaded or stopping")
         finish(numbers, with: numbers.map { _ in refusal }, byteCount: byteCount, context)
     }
@@ -347,16 +345,15 @@ final class RedisHandler: ChannelInboundHandler {
     private func finish(_ numbers: [Int], with replies: [Reply], byteCount: Int, _ context: ChannelHandlerContext) {
         inFlightBytes -= byteCount
         // If `rollback` is set, the only reply is that of `EXEC`. A null list means that a watched key has changed.
-        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .nullList {
-            session.restore(checkpoint, server)
+        if let checkpoint = rollback.take() {
+            let hasFailed = replies[0].isError || replies[0] == .nullList
+            if hasFailed {
+                session.restore(checkpoint, server)
+            }
         }
 
         for (number, reply) in zip(numbers, replies) {
-            if reply.byteCount > Self.largeReplyBytes {
-                window = max(1, window / 2)
-            } else {
-                window = min(Self.inFlightMax, window + 1)
-            }
+            window.adjust(forReplyBytes: reply.byteCount)
             queue.finish(number, reply)
         }
 

@@ -17,6 +17,7 @@ struct Session: Sendable {
 
     /// The session's line in the output of `CLIENT INFO`.
     var infoLine: String {
+        // Redis reports -1 outside a transaction.
         let queuedCount = transaction?.parts.count ?? -1
         return "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(queuedCount) resp=\(version.rawValue) "
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"

@@ -27,10 +27,10 @@ extension KeyRunner {
         }
 
         do {
-            guard let lockedReplies = try await readLocked(plan, since: lockStart, unlockedReplies: skipsUnlockedRead ? nil : replies)
-            else {
-                return reply
-            }
+            let unlockedReplies = skipsUnlockedRead ? nil : replies
+            let lockedReplies = try await readLocked(plan, since: lockStart, unlockedReplies: unlockedReplies)
+            // If an owner does not support locks, the first read is the only result.
+            guard let lockedReplies else { return reply }
             return plan.combine(lockedReplies)
         } catch {
             if let errorReply = errorReplyOrMiss(error) {

@@ -139,7 +139,7 @@ struct KeyRunner: Sendable {
 
     /// Runs a command whose keys cannot be locked. Each key changes atomically, but independently of the others.
     func runWithoutLocks(_ plan: KeyPlan) async -> Reply {
-        guard let values = values(plan) else {
+        guard let values = keyValuePairs(of: plan) else {
             return plan.combine(await run(plan.steps))
         }
         do {
@@ -151,7 +151,7 @@ struct KeyRunner: Sendable {
     }
 
     /// Returns the key-value pairs of an `MSET`, or nil if the plan is another command or one of its steps is rejected.
-    private func values(_ plan: KeyPlan) -> [(key: [UInt8], value: ByteBuffer)]? {
+    private func keyValuePairs(of plan: KeyPlan) -> [(key: [UInt8], value: ByteBuffer)]? {
         guard case .ok = plan.combination, plan.steps.count > 1 else { return nil }
         var values: [(key: [UInt8], value: ByteBuffer)] = []
         for step in plan.steps {
@@ -181,12 +181,13 @@ struct KeyRunner: Sendable {
 
     /// Reads the keys of the pending steps in batches, and stops with an error once the values exceed the limit for a reply.
     private func read(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var rest = pending[...]
+        var unread = pending[...]
         var batchSize = Self.initialReadBatchSize
-        var bytes = 0
-        while !rest.isEmpty {
-            let batch = rest.prefix(batchSize)
-            rest = rest.dropFirst(batchSize)
+        var replyBytes = 0
+        while !unread.isEmpty {
+            let batch = unread.prefix(batchSize)
+            unread = unread.dropFirst(batchSize)
+
             var values = [ByteBuffer?](repeating: nil, count: batch.count)
             var failure: Reply?
             do {
@@ -194,22 +195,33 @@ struct KeyRunner: Sendable {
             } catch {
                 failure = errorReplyOrMiss(error)
             }
+
             for (index, value) in zip(batch, values) {
-                replies[index] = failure ?? reply(to: steps[index], value: value)
-                bytes += replies[index]?.byteCount ?? 0
-                guard bytes <= limits.replyBytesMax else {
-                    let error = Reply.error("ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
-                    for index in pending {
-                        replies[index] = error
-                    }
+                let reply = failure ?? reply(to: steps[index], value: value)
+                replies[index] = reply
+                replyBytes += reply.byteCount
+                guard replyBytes <= limits.replyBytesMax else {
+                    failAsTooLarge(pending, &replies)
                     return
                 }
             }
+            batchSize = nextReadBatchSize(keysRead: pending.count - unread.count, replyBytes: replyBytes)
+        }
+    }
 
-            let averageBytes = bytes / max(1, pending.count - rest.count)
-            let batchBytes = limits.replyBytesMax / Self.readBatchesPerReply
-            let fittingCount = batchBytes / max(1, averageBytes)
-            batchSize = min(Self.readBatchSizeMax, max(Self.readBatchSizeMin, fittingCount))
+    /// Sizes the next batch of a read from the average size of the replies so far.
+    private func nextReadBatchSize(keysRead: Int, replyBytes: Int) -> Int {
+        let averageBytes = replyBytes / max(1, keysRead)
+        let batchBytes = limits.replyBytesMax / Self.readBatchesPerReply
+        let fittingCount = batchBytes / max(1, averageBytes)
+        return min(Self.readBatchSizeMax, max(Self.readBatchSizeMin, fittingCount))
+    }
+
+    /// Replaces the replies of all pending steps with an error, including the replies of the keys that have already been read.
+    private func failAsTooLarge(_ pending: [Int], _ replies: inout [Reply?]) {
+        let error = Reply.error("ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
+        for index in pending {
+            replies[index] = error
         }
     }
 

@@ -32,7 +32,11 @@ package enum AddressResolver {
         let results = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { address in
             try lookUp(address.host, address.port)
         }
+        return try merge(results, of: hosts)
+    }
 
+    /// Combines the results of the hosts' lookups into distinct addresses. A `nil` result stands for a lookup that timed out.
+    private static func merge(_ results: [Result<[PeerAddress], any Error>?], of hosts: [PeerAddress]) throws -> [PeerAddress] {
         var addresses: [PeerAddress] = []
         var seen: Set<PeerAddress> = []
         var errors: [AddressResolutionError] = []
