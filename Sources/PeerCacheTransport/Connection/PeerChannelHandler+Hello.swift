@@ -1,0 +1,120 @@
+internal import NIOCore
+internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+
+/// Decides from the other side's hello frame whether an authenticated channel becomes a ``PeerConnection``.
+extension PeerChannelHandler {
+    /// The interval between checks for timeouts.
+    private static let sweepInterval = TimeAmount.milliseconds(100)
+
+    /// Checks the other side's hello frame, and opens the connection if the two peers are compatible.
+    func handleHello(_ hello: WireHello, after result: HandshakeResult, sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+        let role = result.role
+        guard hello.record.versionHigh >= MemberRecord.oldestSupportedVersion else {
+            rejectOutdatedPeer(hello, role: role, context)
+            return
+        }
+        if defersHello(after: result) {
+            sendHello(after: [], sealedBy: sealer, context)
+            guard case .hello = phase else { return }  // A failed write ends the connection.
+        }
+
+        if let reason = incompatibility(with: hello, role: role) {
+            fail(.foreign(reason), context)
+            return
+        }
+        guard checkClock(of: hello, context) else { return }
+        if role != .peer, !transport.admitObserver() {
+            fail(.foreign(.settings), sending: .idle, context)
+            return
+        }
+        openConnection(to: hello.record, role: role, sealer: sealer, context)
+    }
+
+    private func rejectOutdatedPeer(_ hello: WireHello, role: PeerRole, _ context: ChannelHandlerContext) {
+        if GossipMachine.isInbound(id) {
+            var address = hello.record.address
+            // An observer's record has only a placeholder address.
+            if role == .observer, let host = context.remoteAddress?.ipAddress {
+                address = PeerAddress(host: host, port: address.port)
+            }
+            transport.membership?.handle(.outdatedPeer(address))
+        }
+        isClosing = true
+        fail(.foreign(.outdated), context)
+    }
+
+    /// Returns the reason why the sender cannot belong to this cluster, or `nil` if it can.
+    private func incompatibility(with hello: WireHello, role: PeerRole) -> ForeignReason? {
+        if !transport.acceptsDevelopmentScope(of: hello, role: role) {
+            return .cluster
+        }
+        if hello.settings != transport.localHello.settings {
+            return .settings
+        }
+        if role != .observer, transport.configuration.otherRegions.contains(hello.record.region) {
+            return .region
+        }
+        return nil
+    }
+
+    /// Compares the two peers' clocks. If they are too far apart, this closes the connection and returns `false`.
+    private func checkClock(of hello: WireHello, _ context: ChannelHandlerContext) -> Bool {
+        let delay = max(.zero, ClusterClock.monotonicNow - connectedAt)
+        switch transport.compareClock(hello, reading: helloReading, delay: delay) {
+        case .accepted:
+            return true
+        case .mustRestart:
+            fail(.timedOut, sending: .idle, context)
+            return false
+        case .rejected:
+            // The membership protocol learns the outcome of outbound handshakes only, so report the skew of an inbound one here.
+            if GossipMachine.isInbound(id) {
+                transport.membership?.handle(.clockSkew(hello.record.address))
+            }
+            fail(.foreign(.clock), sending: .clockSkew, context)
+            return false
+        }
+    }
+
+    private func openConnection(to record: MemberRecord, role: PeerRole, sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+        handshakeTimer?.cancel()
+        let connection = PeerConnection(
+            id: id,
+            record: record,
+            role: role,
+            channel: context.channel,
+            sealer: sealer,
+            usesTLS: transport.usesTLS,
+            direct: transport.makeDirectSocket(for: context.channel),
+            clock: transport.clock,
+            limits: transport.limits
+        )
+        phase = .open(connection)
+        scheduleSweep(of: connection, context.eventLoop)
+
+        // The handler is notified both before and after the connection enters the directory. See `MessageHandler.opened(_:)`.
+        transport.requestHandler.opened(connection)
+        transport.connectionEstablished(connection)
+        guard case .open = phase else { return }  // The transport closes the connection if a test partitioned the peer.
+        transport.requestHandler.opened(connection)
+        connection.readStarted()
+    }
+
+    /// Schedules the next check for timeouts. All connections check at the same 100 ms boundaries, so that an idle peer wakes less often.
+    private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
+        let period = UInt64(Self.sweepInterval.nanoseconds)
+        let elapsedPeriods = eventLoop.now.uptimeNanoseconds / period
+        let next = NIODeadline.uptimeNanoseconds((elapsedPeriods + 1) * period)
+        let handler = NIOLoopBound(self, eventLoop: eventLoop)
+        sweepTimer = eventLoop.scheduleTask(deadline: next) {
+            let now = ClusterClock.monotonicNow
+            connection.sweep(now: now)
+            handler.value.assembly.expire(now: now)
+            if case .open = handler.value.phase {
+                handler.value.scheduleSweep(of: connection, eventLoop)
+            }
+        }
+    }
+}
