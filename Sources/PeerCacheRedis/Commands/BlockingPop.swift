@@ -30,12 +30,14 @@ extension Command {
 
     /// Implements `BLPOP` by polling, because the element may be pushed through any peer.
     static func blpop(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        guard arguments.count - 2 <= blockingKeysMax else {
+        let timeoutIndex = arguments.count - 1
+        let keyIndices = 1..<timeoutIndex
+        guard keyIndices.count <= blockingKeysMax else {
             throw CommandError("ERR BLPOP takes at most \(blockingKeysMax) keys")
         }
-        let keys = (1..<arguments.count - 1).map { arguments.array($0) }
+        let keys = keyIndices.map { arguments.array($0) }
         let id = session.id
-        guard let seconds = Double(arguments.text(arguments.count - 1)), abs(seconds) < blockingSecondsEnd else {
+        guard let seconds = Double(arguments.text(timeoutIndex)), abs(seconds) < blockingSecondsEnd else {
             throw CommandError("ERR timeout is not a float or out of range")
         }
         guard seconds >= 0 else {

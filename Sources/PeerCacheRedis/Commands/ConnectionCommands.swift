@@ -56,15 +56,10 @@ extension Command {
         var name: String?
         var isAuthenticated = session.isAuthenticated
         if arguments.count > 1 {
-            guard let number = arguments.integer(1) else {
-                throw CommandError("ERR Protocol version is not an integer or out of range")
-            }
-            guard let chosen = RespVersion(rawValue: Int(clamping: number)) else {
-                throw CommandError("NOPROTO unsupported protocol version")
-            }
-            version = chosen
+            version = try protocolVersion(arguments, at: 1)
         }
 
+        // The session changes only after all options have been accepted.
         var index = 2
         while index < arguments.count {
             if arguments.has("AUTH", at: index), index + 2 < arguments.count {
@@ -91,6 +86,16 @@ extension Command {
         }
         server.recordSession(session)
         return helloReply(for: session)
+    }
+
+    private static func protocolVersion(_ arguments: Arguments, at index: Int) throws(CommandError) -> RespVersion {
+        guard let number = arguments.integer(index) else {
+            throw CommandError("ERR Protocol version is not an integer or out of range")
+        }
+        guard let version = RespVersion(rawValue: Int(clamping: number)) else {
+            throw CommandError("NOPROTO unsupported protocol version")
+        }
+        return version
     }
 
     private static func helloReply(for session: Session) -> Reply {

@@ -148,10 +148,17 @@ extension Command {
         let options = try ScanOptions(arguments, scanning: .fields)
         let hasValues = options.wantsValues && collectionType(of: arguments) != .set
         return read(arguments) { hash in
+            // All fields share one budget of comparisons.
             var stepsLeft = Glob.stepsMax
             var fields = hash.fields
             if let glob = options.glob {
-                fields = fields.filter { glob.matches(Array($0.name.readableBytesView), &stepsLeft) }
+                fields = []
+                for field in hash.fields {
+                    let isMatch = glob.matches(Array(field.name.readableBytesView), &stepsLeft)
+                    if isMatch {
+                        fields.append(field)
+                    }
+                }
             }
             if stepsLeft < 0 {
                 return .error("ERR the pattern needs more than \(Glob.stepsMax) comparisons. Use a shorter one")
@@ -192,8 +199,8 @@ extension Command {
     private static func hsetnx(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let value = arguments.buffer(3)
         return changeField(arguments) { old throws(CommandError) in
-            guard old == nil else { return (nil, .integer(0)) }
-            return (value, .integer(1))
+            guard old == nil else { return FieldChange(newValue: nil, reply: .integer(0)) }
+            return FieldChange(newValue: value, reply: .integer(1))
         }
     }
 
@@ -208,7 +215,7 @@ extension Command {
                 oldNumber = parsed
             }
             let sum = try CheckedArithmetic.sum(oldNumber, number)
-            return (ByteBuffer(string: String(sum)), .integer(sum))
+            return FieldChange(newValue: ByteBuffer(string: String(sum)), reply: .integer(sum))
         }
     }
 
@@ -223,26 +230,33 @@ extension Command {
         return changeField(arguments) { old throws(CommandError) in
             do throws(CommandError) {
                 let sum = try CheckedArithmetic.sum(old.map { String(buffer: $0) } ?? "0", increment)
-                return (ByteBuffer(string: sum), .string(sum))
+                return FieldChange(newValue: ByteBuffer(string: sum), reply: .string(sum))
             } catch {
                 throw error == .notDecimal ? CommandError("ERR hash value is not a float") : error
             }
         }
     }
 
+    /// What a command does to one field, and what it replies.
+    private struct FieldChange {
+        /// The field's new value, or nil to keep the field unchanged.
+        let newValue: ByteBuffer?
+        let reply: Reply
+    }
+
     /// Returns a plan that updates one field.
-    /// - Parameter change: Receives the field's current value. Returns the new value, or nil to keep the field unchanged, and the reply.
+    /// - Parameter change: Receives the field's current value, or nil if the field does not exist.
     private static func changeField(
         _ arguments: Arguments,
-        _ change: @escaping @Sendable (ByteBuffer?) throws(CommandError) -> (ByteBuffer?, Reply)
+        _ change: @escaping @Sendable (ByteBuffer?) throws(CommandError) -> FieldChange
     ) -> KeyPlan {
         let name = arguments.buffer(2)
         return Self.change(arguments) { hash throws(CommandError) in
-            let (value, reply) = try change(hash[name])
-            if let value {
+            let result = try change(hash[name])
+            if let value = result.newValue {
                 _ = hash.set(name, value)
             }
-            return reply
+            return result.reply
         }
     }
 

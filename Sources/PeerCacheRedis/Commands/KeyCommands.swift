@@ -88,7 +88,7 @@ extension Command {
     }
 
     private static func copy(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        var target = session.database
+        var targetDatabase = session.database
         var replaces = false
         var rest = 3..<arguments.count
         while let index = rest.popFirst() {
@@ -99,17 +99,17 @@ extension Command {
                 guard server.databases.indices ~= Int(clamping: number) else {
                     throw CommandError("ERR DB index is out of range")
                 }
-                target = Int(number)
+                targetDatabase = Int(number)
             } else {
                 throw .syntax
             }
         }
-        let from = DatabaseKey(arguments.array(1), in: session.database)
-        let to = DatabaseKey(arguments.array(2), in: target)
-        guard from != to else {
+        let source = DatabaseKey(arguments.array(1), in: session.database)
+        let target = DatabaseKey(arguments.array(2), in: targetDatabase)
+        guard source != target else {
             throw CommandError("ERR source and destination objects are the same")
         }
-        return .atomic(.transfer(from: from, to: to, replaces: replaces, removesSource: false) { _, isCopied in .bool(isCopied) })
+        return .atomic(.transfer(from: source, to: target, replaces: replaces, removesSource: false) { _, isCopied in .bool(isCopied) })
     }
 
     // MARK: Inspecting values

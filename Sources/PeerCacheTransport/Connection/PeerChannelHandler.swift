@@ -248,5 +248,4 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
         return transport.clock.merge(reading)
     }
-
 }
