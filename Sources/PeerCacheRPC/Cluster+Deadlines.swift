@@ -1,7 +1,7 @@
 /// Computes the deadlines of calls from the configured request timeout.
 extension Cluster {
     /// The time limit for a call that does not run a loader.
-    package var callTimeout: TimeSpan { max(defaultTimeout.span, CallerOperation.minimumTimeout) }
+    package var callTimeout: TimeSpan { max(defaultTimeout.timeSpan, CallerOperation.minimumTimeout) }
 
     /// Returns the deadline of an operation that begins now.
     package func makeDeadline() -> Deadline {
@@ -9,7 +9,7 @@ extension Cluster {
     }
 
     package func makeDeadline(at time: MonotonicTime) -> Deadline {
-        Deadline(time: time, requestTimeout: defaultTimeout.span)
+        Deadline(time: time, requestTimeout: defaultTimeout.timeSpan)
     }
 
     /// Returns the deadline of a multi-key call that began at `start`.

@@ -12,7 +12,7 @@ struct MeasuredCall {
     /// The request's kind. It is a placeholder until the request has been encoded.
     private var kind = RequestKind.get
     #if Tracing
-    private let span: (any Span)?
+    private let traceSpan: (any Span)?
     private let trace: [UInt8]
     private var cache = ""
     #endif
@@ -26,10 +26,10 @@ struct MeasuredCall {
             span.describe(cluster: cluster)
             span.attributes["server.address"] = connection.record.address.host
             span.attributes["server.port"] = Int(connection.record.address.port)
-            self.span = span
+            traceSpan = span
             trace = TraceCarrier.bytes(of: span.context)
         } else {
-            span = nil
+            traceSpan = nil
             trace = []
         }
         #endif
@@ -55,8 +55,8 @@ struct MeasuredCall {
         durations.record(CallKind(kind), duration: duration)
         connection.traffic.recordCall(duration: duration)
         #if Tracing
-        if let span {
-            end(span, with: response)
+        if let traceSpan {
+            end(traceSpan, with: response)
         }
         #endif
     }

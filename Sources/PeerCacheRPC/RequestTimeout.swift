@@ -4,7 +4,7 @@ package struct RequestTimeout: Sendable {
     private static var minimum: TimeSpan { .milliseconds(250) }
 
     /// The timeout, unless the deadline comes first.
-    package let span: TimeSpan
+    package let timeSpan: TimeSpan
     /// The deadline of the call.
     package private(set) var deadline = MonotonicTime.distantFuture
     /// The time at which the request fails early if nothing at all has arrived from the other peer.
@@ -12,17 +12,17 @@ package struct RequestTimeout: Sendable {
 
     package init(_ duration: Duration) {
         // Clamp to half of the range, so that the resulting deadline is never mistaken for `.distantFuture`.
-        span = min(TimeSpan(duration), TimeSpan.max / 2)
+        timeSpan = min(TimeSpan(duration), TimeSpan.max / 2)
     }
 
     package init(_ deadline: Deadline) {
-        span = deadline.requestTimeout
+        timeSpan = deadline.requestTimeout
         self.deadline = deadline.time
     }
 
     /// Returns the timeout for a request that is sent at `now`.
     package func timeout(at now: MonotonicTime) -> TimeSpan {
-        min(span, max(deadline - now, Self.minimum))
+        min(timeSpan, max(deadline - now, Self.minimum))
     }
 
     /// Returns how long to wait if nothing at all arrives from the other peer.

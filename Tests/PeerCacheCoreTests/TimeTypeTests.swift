@@ -93,7 +93,7 @@ import Testing
         let ttl = TimeToLive(milliseconds: 1 << 60)
         #expect((ttl - .milliseconds(1)).milliseconds == ttl.milliseconds - 1)
         #expect(ttl.duration == .milliseconds(Int64(1) << 60))
-        #expect(ttl.span == .max)
+        #expect(ttl.timeSpan == .max)
     }
 
     // MARK: Readings and stamps
@@ -130,7 +130,7 @@ import Testing
     @Test func tickSpanRoundsAndClamps() {
         #expect(TickSpan(roundingDown: .milliseconds(127)).ticks == 1)
         #expect(TickSpan(roundingUp: .milliseconds(65)).ticks == 2)
-        #expect(TickSpan(roundingUp: .milliseconds(128)).span == .milliseconds(128))
+        #expect(TickSpan(roundingUp: .milliseconds(128)).timeSpan == .milliseconds(128))
         #expect(TickSpan(roundingUp: .max).ticks == .max)
         #expect(TickSpan(roundingDown: .seconds(-1)) == .zero)
     }

@@ -20,7 +20,7 @@ struct CheckCoordination: Check {
     }
 
     /// What the check has seen before and after the kill.
-    private struct Observations {
+    private struct Findings {
         var oldJob: Job
         var newJob: Job
         var exitSummary: String
@@ -61,7 +61,7 @@ struct CheckCoordination: Check {
         let newJob = try await Self.waitForJob(among: survivors)
         let takeoverTime = ContinuousClock.now - killedAt
 
-        let observations = Observations(
+        let findings = Findings(
             oldJob: oldJob,
             newJob: newJob,
             exitSummary: status.summary,
@@ -71,10 +71,10 @@ struct CheckCoordination: Check {
             subscribers: survivors.count,
             warnedSubscribers: try await Self.countWarnedSubscribers(among: survivors)
         )
-        return Self.outcome(of: observations)
+        return Self.outcome(of: findings)
     }
 
-    private static func outcome(of seen: Observations) -> CheckOutcome {
+    private static func outcome(of seen: Findings) -> CheckOutcome {
         let hasHigherToken = seen.newJob.token > seen.oldJob.token
         let jobMoved = hasHigherToken && seen.takeoverTime <= takeoverLimit
 

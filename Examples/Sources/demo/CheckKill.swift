@@ -12,7 +12,7 @@ struct CheckKill: Check {
     private static let observationTime = Duration.seconds(2)
 
     /// What the check has seen after the kill.
-    private struct Observations {
+    private struct Findings {
         var victim: String
         var exitSummary: String
         var detectionTime: Duration
@@ -55,7 +55,7 @@ struct CheckKill: Check {
 
         let status = try await victim.termination()
         let queriesAfter = try await environment.queries(ids, by: survivors)
-        let observations = Observations(
+        let findings = Findings(
             victim: victim.name,
             exitSummary: status.summary,
             detectionTime: detectionTime,
@@ -66,10 +66,10 @@ struct CheckKill: Check {
             reloadedProducts: CachedProducts.reloadedCount(of: owned, before: queriesBefore, after: queriesAfter),
             writes: writes
         )
-        return Self.outcome(of: observations)
+        return Self.outcome(of: findings)
     }
 
-    private static func outcome(of seen: Observations) -> CheckOutcome {
+    private static func outcome(of seen: Findings) -> CheckOutcome {
         let requests = seen.backgroundRequests + seen.ownedProducts
         let failed = seen.backgroundFailures.count + seen.readProblems.count
         let saveErrors = seen.writes.problems

@@ -57,7 +57,7 @@ struct RateWindow: Sendable {
         // A refund is stored even if it leaves a count of zero. Otherwise, the next caller would restore the count that it last saw.
         let isChanged = request.isRefund || (answer.isAllowed && request.cost > 0)
         // The entry must last as long as the window. It does not if it was evicted, or if a deploy has made the period longer.
-        let outlastsEntry = window.count > 0 && (stored?.ttl?.span ?? .zero) < answer.timeLeft
+        let outlastsEntry = window.count > 0 && (stored?.ttl?.timeSpan ?? .zero) < answer.timeLeft
         guard isChanged || outlastsEntry else {
             return Outcome(answer: answer, content: nil)
         }

@@ -20,7 +20,7 @@ package struct TickSpan: Hashable, Comparable, Sendable {
 
     @inlinable package static var zero: TickSpan { TickSpan(ticks: 0) }
 
-    @inlinable package var span: TimeSpan { Tick.length * Int(ticks) }
+    @inlinable package var timeSpan: TimeSpan { Tick.length * Int(ticks) }
 
     @inlinable package static func == (left: TickSpan, right: TickSpan) -> Bool {
         left.ticks == right.ticks

@@ -31,7 +31,7 @@ package struct TimeToLive: Hashable, Comparable, Sendable {
     @inlinable package var duration: Duration { .milliseconds(Int64(clamping: milliseconds)) }
 
     /// The time to live, capped at ``TimeSpan/max``.
-    @inlinable package var span: TimeSpan { .milliseconds(Int64(clamping: milliseconds)) }
+    @inlinable package var timeSpan: TimeSpan { .milliseconds(Int64(clamping: milliseconds)) }
 
     /// Adds two times to live, and saturates on overflow.
     @inlinable package static func + (left: TimeToLive, right: TimeToLive) -> TimeToLive {

@@ -19,7 +19,7 @@ package struct KeyRouter {
         _ hash: UInt64,
         _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
     ) async throws -> Result {
-        let timeout = cluster.defaultTimeout.span
+        let timeout = cluster.defaultTimeout.timeSpan
         var now = ClusterClock.monotonicNow
         var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit)
         var event = CallerOperation.Event.started

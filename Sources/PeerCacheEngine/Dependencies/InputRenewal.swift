@@ -73,7 +73,7 @@ package struct InputRenewal: Sendable {
         guard let timeLeft = input.ttl, input.stamp < start else { return false }
         // The remaining inputs have two thirds of their TTL left. They are old enough at the next refresh, and then expire together.
         let age = start.time - input.stamp.time
-        let isOld = timeLeft == .zero || (reloadsFreshInputs && age > timeLeft.span / 2)
+        let isOld = timeLeft == .zero || (reloadsFreshInputs && age > timeLeft.timeSpan / 2)
         return isOld && mayWait
     }
 }

@@ -44,7 +44,7 @@ package final class NearEntries: Sendable {
     ) {
         let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
         let longestLifetime = max(cache.nearFor, renewableFor)
-        let lifetime = min(ttl?.span ?? .max, longestLifetime)
+        let lifetime = min(ttl?.timeSpan ?? .max, longestLifetime)
         key.withView { key in
             _ = near.insert(
                 object,

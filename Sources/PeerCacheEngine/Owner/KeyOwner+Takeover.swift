@@ -41,7 +41,7 @@ extension KeyOwner {
 
         // Skip a member that has sent nothing recently. Otherwise, a batch read could time out once per key and miss its deadline.
         guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedAt else { return nil }
-        guard ClusterClock.monotonicNow - lastReceivedAt < Self.forwardedReadTimeout.span else { return nil }
+        guard ClusterClock.monotonicNow - lastReceivedAt < Self.forwardedReadTimeout.timeSpan else { return nil }
 
         let fetched = await cluster.fetch(key, of: cache, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
         guard case .found(var found) = fetched else { return nil }

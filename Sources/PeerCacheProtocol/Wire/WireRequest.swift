@@ -87,7 +87,7 @@ extension WireRequest {
 
     /// In a `lock` request, how long the caller waits for the locks.
     package var lockWait: TimeSpan {
-        get { ttl?.span ?? .zero }
+        get { ttl?.timeSpan ?? .zero }
         set { ttl = TimeToLive(roundingUp: newValue) }
     }
 }

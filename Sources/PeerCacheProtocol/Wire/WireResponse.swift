@@ -59,7 +59,7 @@ extension WireResponse {
 
     /// If `inspect` has found no value, how long ago the value was dropped.
     package var timeSinceRemoval: TimeSpan? {
-        get { ttl?.span }
+        get { ttl?.timeSpan }
         set { ttl = newValue.map(TimeToLive.init(roundingDown:)) }
     }
 }

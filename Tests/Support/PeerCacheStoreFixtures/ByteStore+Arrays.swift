@@ -1,7 +1,7 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Overloads that take keys and values as arrays. Tests cannot use `Array.span` to call the store, because it needs macOS 26.
+/// Overloads that take keys and values as arrays. Tests cannot use `Array.timeSpan` to call the store, because it needs macOS 26.
 extension ByteStore {
     package func copy(
         _ id: KeyID,
