@@ -5,6 +5,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
     /// A feature of the library, with a workload that uses it and checks its guarantees.
     package enum Feature: String, CaseIterable, Sendable {
         case loadedValues
+        case nearValues
         case writtenValues
         case sessions
         case strictValues
@@ -37,7 +38,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
     /// The longest time that a client waits between two calls.
     let thinkTimeMax: Duration
 
-    private static let regionEpisodes: [Episode.Kind] = [.deploy, .kill, .machineLoss, .pause, .flakyConnections, .regionOutage]
+    private static let regionEpisodes: [Episode.Kind] = [
+        .deploy, .kill, .killAfterReset, .machineLoss, .pause, .flakyConnections, .regionOutage,
+    ]
     /// With three instances, these faults move the victim's keys to their replicas without transferring any data.
     private static let failoverEpisodes: [Episode.Kind] = [.machineLoss, .pause, .partition, .firewall]
     /// Two instances cannot tell which of them is cut off, so they are only tested with the faults that they promise to survive.

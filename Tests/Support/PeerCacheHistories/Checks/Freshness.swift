@@ -84,6 +84,8 @@ package struct Freshness: Sendable {
     /// Returns the latest version that explains a miss, or nil if any miss is allowed.
     private func versionOfMiss(by read: Call, after changes: [Change], in history: History) -> Int? {
         guard durability != .none else { return nil }
+        // A strict read reports a miss if it cannot confirm its value with a quorum.
+        guard faultTolerance != .strict || history.isUndisturbed(read) else { return nil }
         let explanation = changes.last { change in
             change.call.start <= read.end && (change.isRemoval || mayBeLost(change.call, before: read, in: history))
         }

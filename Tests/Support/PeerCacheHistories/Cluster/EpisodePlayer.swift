@@ -70,6 +70,8 @@ struct EpisodePlayer {
             try await separate(chooseVictim())
         case .failingDiscovery:
             await startWithoutDiscovery()
+        case .partialJoin:
+            await joinPartially()
         case .loneStart:
             try await startAlone()
         case .regionOutage:
@@ -181,6 +183,13 @@ struct EpisodePlayer {
         let pair = chooseVictims(2)
         deployment.setLinks(between: [pair[0]], and: [pair[1]], .dropping)
         await recorder.sleep(for: drawOutage())
+    }
+
+    private func joinPartially() async {
+        let unreachable = Array(instances.dropFirst())
+        let newcomer = deployment.startInstance(in: region)
+        deployment.setLinks(between: [newcomer], and: unreachable, .dropping)
+        await recorder.sleep(upTo: .seconds(2))
     }
 
     private func partition() async {

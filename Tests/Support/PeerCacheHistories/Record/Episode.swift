@@ -27,6 +27,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         case longPartition
         /// An instance starts while its discovery fails, and finds its cluster before its search ends.
         case failingDiscovery
+        /// An instance joins while it can reach only one member, so the others hear of it late. It is not a victim, because it stays a member.
+        case partialJoin
         /// An instance starts without knowing of the others, founds its own cluster, and merges later.
         case loneStart
         /// The regions cannot reach each other.

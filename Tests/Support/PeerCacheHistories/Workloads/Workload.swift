@@ -34,6 +34,8 @@ extension Scenario {
         switch feature {
         case .loadedValues:
             [LoadedValues.ordinary(copies: copies, recorder)]
+        case .nearValues:
+            [NearValues(recorder)]
         case .writtenValues:
             [WrittenValues.ordinary(copies: copies, recorder)]
         case .sessions:

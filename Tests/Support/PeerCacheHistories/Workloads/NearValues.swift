@@ -1,0 +1,49 @@
+import PeerCache
+
+/// A few hot rows that rarely change, so their near-cache entries are renewed many times.
+///
+/// The cache has no replicas, which are the other source of stale reads. No fault may therefore make a read stale for longer than
+/// `nearFor`, not even on an instance that is cut off.
+struct NearValues: Workload {
+    private static let keys = Array(0..<8)
+
+    private let recorder: Recorder
+    private let rows: VersionLedger
+
+    init(_ recorder: Recorder) {
+        self.recorder = recorder
+        rows = VersionLedger(recorder)
+    }
+
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
+        let options = CacheOptions(copies: 1, nearFor: LoadedValues.nearFor)
+        let cache = peer.cache("hot-rows", key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
+        var client = Client {
+            if recorder.oneIn(20) {
+                await changeRow(cache, on: instance)
+            } else {
+                await read(Array(recorder.shuffled(Self.keys).prefix(3)), cache, on: instance)
+            }
+        }
+        client.readAll = { await read(Self.keys, cache, on: instance) }
+        return client
+    }
+
+    /// Unlike `invalidate`, `remove` reports whether an owner has confirmed it.
+    private func changeRow(_ cache: Cache<Int, Int>, on instance: Instance) async {
+        let key = recorder.shuffled(Self.keys)[0]
+        await rows.change(key, .init("hot-rows.remove", .write), on: instance) { _ in try await cache.remove(key) }
+    }
+
+    private func read(_ keys: [Int], _ cache: Cache<Int, Int>, on instance: Instance) async {
+        for key in keys {
+            await rows.read(key, .init("hot-rows.get", .load), on: instance) { try await cache.get(key) }
+        }
+    }
+
+    func violations(in history: History) -> [String] {
+        var freshness = Freshness(.strict)
+        freshness.lag = LoadedValues.nearFor
+        return rows.violations(of: freshness, in: history)
+    }
+}
