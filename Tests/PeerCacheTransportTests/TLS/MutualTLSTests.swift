@@ -51,7 +51,7 @@ import PeerCacheTestTraits
     /// Sends a value. Without TLS, the calling thread may write a small value directly to the socket. Sending a small value therefore also
     /// checks that TLS disables direct writes.
     private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> Response {
-        let deadline = ClusterClock.monotonicNow + 20_000_000_000
+        let deadline = ClusterClock.monotonicNow + .seconds(20)
         let isLarge = value.count > WireLimits.chunkBytes
         return await connection.call(deadline: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
             value.withUnsafeBytes { bytes in
