@@ -22,8 +22,8 @@ final class Deployment: Sendable {
             guard asker.phase != .searching else {
                 throw Unavailable()
             }
-            let listed = deployment.running(in: region).filter { $0.phase != .separated && $0.phase != .searching }
-            let visible = asker.phase == .separated ? [asker] : listed
+            let listed = deployment.running(in: region).filter { !$0.isSeparated && $0.phase != .searching }
+            let visible = asker.isSeparated ? [asker] : listed
             return visible.map { "127.0.0.1:\($0.port)" }
         }
     }

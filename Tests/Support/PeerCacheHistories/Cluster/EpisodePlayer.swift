@@ -210,7 +210,6 @@ struct EpisodePlayer {
         victim.enter(.separated)
         try await deployment.wait(until: "the victim has resumed alone") { victim.peer?.isAuthoritative == true }
         await recorder.sleep(upTo: .seconds(5))
-        deployment.repairLinks(of: victim)
         try await merge(victim)
     }
 
@@ -232,7 +231,12 @@ struct EpisodePlayer {
 
     /// The victim's calls end before it can be discovered, because a write that arrives after the merge would be an ordinary write.
     private func merge(_ victim: Instance) async throws {
+        victim.enter(.aboutToMerge)
+        try await deployment.wait(until: "the victim's calls have ended") {
+            !recorder.history.calls.contains { $0.instance == victim.number && $0.outcome == .unfinished }
+        }
         victim.enter(.idle)
+        deployment.repairLinks(of: victim)
         try await deployment.settle()
         victim.enter(.serving)
     }

@@ -13,7 +13,9 @@ final class Instance: Sendable {
         case searching
         /// The instance forms a cluster of its own, so its clients may only make the calls whose outcome a merge defines.
         case separated
-        /// The clients have stopped, because the history is about to end.
+        /// The instance is still separated, and its last calls are ending.
+        case aboutToMerge
+        /// The clients make no calls.
         case idle
         case stopping
         case ended
@@ -47,6 +49,7 @@ final class Instance: Sendable {
     }
 
     var phase: Phase { state.withLock { $0.phase } }
+    var isSeparated: Bool { phase == .separated || phase == .aboutToMerge }
     var peer: CachePeer? { state.withLock { $0.peer } }
     /// The error with which the peer could not be created, or stopped by itself.
     var failure: (any Error)? { state.withLock { $0.failure } }
@@ -132,7 +135,7 @@ final class Instance: Sendable {
                 await client.makeCall()
             case .separated:
                 await client.makeCallWhileSeparated()
-            case .idle:
+            case .aboutToMerge, .idle:
                 continue
             case .stopping, .ended:
                 return
