@@ -26,7 +26,7 @@ package struct HistoryReport: Codable, Sendable {
     package let violations: [String]
     package let episodes: [String]
     package let simulatedTime: Duration
-    /// A hash of every call with its times and its outcome. A replay of the history must have the same digest.
+    /// A hash of every call with its times and its result. A replay of the history must have the same digest.
     package let digest: UInt64
     /// By operation, the calls that no fault disturbed.
     package private(set) var quietLatencies: [String: Latency] = [:]
@@ -56,7 +56,7 @@ package struct HistoryReport: Codable, Sendable {
             Int64(call.key),
             call.start.sinceStart.nanosecondsSaturating,
             call.end.sinceStart.nanosecondsSaturating,
-            call.outcome == .succeeded ? 1 : 0,
+            Int64(bitPattern: publicHash(call.operation.name + call.result)),
         ]
         return facts.reduce(digest) { digest, fact in
             var mixer = SplitMix64(seed: digest ^ UInt64(bitPattern: fact))

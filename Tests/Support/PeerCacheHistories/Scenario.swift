@@ -53,7 +53,16 @@ package struct Scenario: Sendable, CustomStringConvertible {
         var random = SplitMix64(seed: ~seed)
         self.seed = seed
         let drawnFeatures = Self.drawFeatures(using: &random)
-        features = feature.map { [$0] } ?? drawnFeatures
+        if let feature {
+            features = [feature]
+        } else if episode == .regionOutage {
+            features = [.regions]
+        } else if episode != nil, drawnFeatures[0].runsAlone {
+            // These features keep their guarantees only in certain episodes.
+            features = [.loadedValues]
+        } else {
+            features = drawnFeatures
+        }
         copies = 2 + random.below(2)
         detectsFailuresFast = random.below(3) > 0
         evictsLeastRecentlyUsed = random.below(3) == 0

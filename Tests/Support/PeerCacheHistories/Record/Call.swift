@@ -47,6 +47,8 @@ package struct Call: Sendable, CustomStringConvertible {
     package let start: SimulatedTime
     package var end = SimulatedTime.never
     package var outcome = Outcome.unfinished
+    /// The returned value or the error, as text.
+    package var result = ""
 
     package init(_ operation: Operation, key: Int, instance: InstanceNumber, start: SimulatedTime) {
         self.operation = operation
@@ -63,5 +65,5 @@ package struct Call: Sendable, CustomStringConvertible {
         return code == .indeterminate
     }
 
-    package var description: String { "\(operation.name)(\(key)) on instance \(instance) from \(start) to \(end): \(outcome)" }
+    package var description: String { "\(operation.name)(\(key)) on instance \(instance) from \(start) to \(end): \(outcome) \(result)" }
 }

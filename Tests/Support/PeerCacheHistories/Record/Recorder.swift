@@ -51,22 +51,22 @@ final class Recorder: Sendable {
     func run<Value>(_ index: CallIndex, _ body: () async throws -> Value) async -> Value? {
         do {
             let value = try await body()
-            endCall(index, .succeeded)
-            trace("\(history.calls[index]) \(value)")
+            endCall(index, .succeeded, result: "\(value)")
             return value
         } catch {
-            endCall(index, Self.outcome(of: error))
-            trace("\(history.calls[index]) \(error)")
+            endCall(index, Self.outcome(of: error), result: "\(error)")
             return nil
         }
     }
 
-    private func endCall(_ index: CallIndex, _ outcome: Call.Outcome) {
+    private func endCall(_ index: CallIndex, _ outcome: Call.Outcome, result: String) {
         let end = now
         update { history in
             history.calls[index].end = end
             history.calls[index].outcome = outcome
+            history.calls[index].result = result
         }
+        trace("\(history.calls[index])")
     }
 
     private static func outcome(of error: any Error) -> Call.Outcome {
