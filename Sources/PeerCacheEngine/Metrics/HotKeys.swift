@@ -79,8 +79,10 @@ package final class HotKeys: Sendable {
                 count *= Double(Self.thinning)
             }
             state.total += count
-            if state.estimates[key] != nil {
-                state.estimates[key]?.count += count
+            // Changing the estimate in place would allocate.
+            if var estimate = state.estimates[key] {
+                estimate.count += count
+                state.estimates[key] = estimate
             } else if state.estimates.count < Self.keysMax {
                 state.estimates[key] = Estimate(count: count)
             } else if let coldest = state.estimates.min(by: { $0.value.count < $1.value.count }) {
