@@ -87,6 +87,7 @@ struct NearShard {
     // MARK: Reading
 
     /// Looks up a key without the lock. Call it between `NearReaders.enter()` and `leave(_:)`.
+    @inline(__always)  // Measured with the `near` benchmark.
     func lookUp(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> NearTable.LookupResult {
         let before = sequence.pointee.load(ordering: .acquiring)
         guard before.isMultiple(of: 2) else { return .interrupted }

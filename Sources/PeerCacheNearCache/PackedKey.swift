@@ -31,6 +31,7 @@ struct PackedKey {
     private let key: UnsafeRawBufferPointer
 
     /// - Parameter key: Must outlive this value. If the key exceeds ``NearRecord/inlineKeyBytesMax``, only its length is packed.
+    @inline(__always)  // Measured with the `near` benchmark.
     init(cache: UInt16, key: UnsafeRawBufferPointer) {
         self.key = key
         let count = key.count

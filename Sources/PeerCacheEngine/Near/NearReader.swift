@@ -47,6 +47,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         enter(key, mayExtend: true)
     }
 
+    @inline(__always)  // Measured with the `near` benchmark.
     private func enter(_ key: UnsafeRawBufferPointer, mayExtend: Bool) -> Hit? {
         let now = ClusterClock.coarseNow
         let hash = HashSecret.hash(key, secretAt: secret)
