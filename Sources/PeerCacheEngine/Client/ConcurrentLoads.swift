@@ -1,6 +1,6 @@
 /// Runs one operation for each of many keys of a cache, in concurrent tasks.
 package struct ConcurrentLoads: Sendable {
-    /// The number of keys that the cache's loader takes in one call.
+    /// The number of keys that are passed to one call of the cache's loader.
     private let batchSize: Int
 
     /// How one operation ended.

@@ -1,4 +1,4 @@
-/// Describes a read of one key: who loads the key on a miss, and which stored values the caller cannot use.
+/// Describes a read of one key: whether the caller can load it on a miss, and which stored values the caller cannot use.
 ///
 /// The ``CacheClient`` creates it for a local caller, and a server creates it from a request. It then travels down to the ``KeyLoader``.
 /// Every layer uses `loadedBy`. Each stamp concerns only the components that its comment names.

@@ -18,7 +18,7 @@ extension EverywhereMachine {
         let kind: Kind
     }
 
-    /// What this instance knows about another member, and when to contact it next.
+    /// Another member's last known stamp, and the times of the next requests to it.
     struct MemberState {
         /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
         var knownStamp: Stamp?

@@ -62,7 +62,7 @@ package struct VoterList: Hashable, Sendable {
         hasher.combine(fingerprint)
     }
 
-    /// Whether the reporter has itself switched to a placement with these voters, and has not merely heard of the list.
+    /// Whether the reporter has itself adopted a placement with these voters, rather than only received the list in a report.
     var wasAdopted: Bool { adoptedAt > .zero }
 
     /// Whether the list is known to be older than this clock reading.

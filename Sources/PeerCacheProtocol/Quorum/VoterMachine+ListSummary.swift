@@ -81,7 +81,7 @@ extension VoterMachine {
         }
     }
 
-    /// What has happened to the data that a peer stored while it was in a voter list.
+    /// The state of the data that a peer stored while it was in a voter list.
     private enum DataStatus {
         case kept
         case discarded

@@ -10,7 +10,7 @@ struct BatchEntry {
     var ownedKey: OwnedKey { OwnedKey(cache: id.cache, bytes: Array(entry.key)) }
 }
 
-/// What the store must know about the caches and the placement to apply a transfer batch from another peer.
+/// The cache settings and the placement that the store needs to apply a transfer batch from another peer.
 package struct BatchContext {
     /// Returns the local cache with this name. Entries of unknown caches are skipped.
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?

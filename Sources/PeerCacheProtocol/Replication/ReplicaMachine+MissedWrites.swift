@@ -19,8 +19,8 @@ extension ReplicaMachine {
         return all
     }
 
-    /// Whether a replica may have taken over the slot while this peer was out of contact. Such a replica must not be told that it missed
-    /// writes. It would mark its newer copy as stale, and the next takeover would start from this peer's older copy.
+    /// Whether a replica may have taken over the slot while this peer was out of contact. Such a replica must not be sent a missed-write
+    /// notice. It would mark its newer copy as stale, and the next takeover would start from this peer's older copy.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
         if let remote = takeover?.reports[peer]?[slot] {
