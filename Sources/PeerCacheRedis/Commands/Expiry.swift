@@ -7,12 +7,31 @@ enum Expiry {
         case seconds
         case milliseconds
 
-        var milliseconds: Int64 {
+        func duration(of number: Int64) -> Duration {
             switch self {
             case .seconds:
-                1000
+                .seconds(number)
             case .milliseconds:
-                1
+                .milliseconds(number)
+            }
+        }
+
+        /// Returns a TTL as it appears in a reply.
+        func number(for ttl: TimeToLive) -> Int64 {
+            nearestNumber(toMilliseconds: Int64(clamping: ttl.milliseconds))
+        }
+
+        /// Returns an instant as it appears in a reply, which is as a Unix time.
+        func number(for time: WallTime) -> Int64 {
+            nearestNumber(toMilliseconds: Int64(clamping: time.milliseconds))
+        }
+
+        private func nearestNumber(toMilliseconds milliseconds: Int64) -> Int64 {
+            switch self {
+            case .seconds:
+                (milliseconds + 500) / 1000
+            case .milliseconds:
+                milliseconds
             }
         }
     }
@@ -37,8 +56,8 @@ enum Expiry {
         Option(word: "PXAT", unit: .milliseconds, origin: .unixEpoch),
     ]
 
-    /// The wall clock as it appears in commands and replies, which is in milliseconds since 1970.
-    static var now: Int64 { Int64(clamping: ClusterClock.wallNow.milliseconds) }
+    /// Redis keeps times as 64-bit milliseconds, and rejects those that do not fit.
+    private static let validRange = Duration.milliseconds(Int64.min)...Duration.milliseconds(Int64.max)
 
     /// Returns whether a TTL has already run out, so that a write with this TTL removes the key instead.
     static func isImmediate(_ ttl: Duration?) -> Bool {
@@ -48,16 +67,17 @@ enum Expiry {
 
     /// Returns the TTL counted from now, which is negative for a time in the past. Returns nil if the time overflows.
     static func ttl(_ number: Int64, _ unit: Unit, since origin: Origin = .now) -> Duration? {
-        let (milliseconds, isTooLarge) = number.multipliedReportingOverflow(by: unit.milliseconds)
-        guard !isTooLarge else { return nil }
+        let duration = unit.duration(of: number)
+        guard validRange.contains(duration) else { return nil }
 
+        let elapsedSinceEpoch = Duration.milliseconds(Int64(clamping: ClusterClock.wallNow.milliseconds))
         switch origin {
         case .now:
             // Like Redis, reject an expiry that overflows when it is expressed in milliseconds since 1970.
-            guard milliseconds <= .max - now else { return nil }
-            return .milliseconds(milliseconds)
+            guard validRange.contains(elapsedSinceEpoch + duration) else { return nil }
+            return duration
         case .unixEpoch:
-            return .milliseconds(milliseconds) - .milliseconds(now)
+            return duration - elapsedSinceEpoch
         }
     }
 

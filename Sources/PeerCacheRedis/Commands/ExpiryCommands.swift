@@ -1,3 +1,6 @@
+internal import PeerCacheCore
+internal import PeerCacheTransport
+
 /// The commands that set, remove and report the expiry of a key of any type.
 extension Command {
     static let expiry: [Command] = [
@@ -109,12 +112,12 @@ extension Command {
         }
     }
 
-    /// Returns the action for a command that reports a key's expiry. `number` computes the reply from the remaining TTL in milliseconds.
-    private static func ttlAction(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
+    /// Returns the action for a command that reports a key's expiry. `number` computes the reply from the remaining TTL.
+    private static func ttlAction(_ number: @escaping @Sendable (TimeToLive) -> Int64) -> Action {
         let operation = KeyOperation.readTTL { state in
             guard state.exists else { return missingKeyReply }
             guard let ttl = state.ttl else { return noExpiryReply }
-            return .integer(number(ttl.milliseconds))
+            return .integer(number(ttl.reportedTTL))
         }
         return .keys { KeyPlan($0.array(1), operation) }
     }
@@ -122,12 +125,8 @@ extension Command {
     private static let missingKeyReply = Reply.integer(-2)
     private static let noExpiryReply = Reply.integer(-1)
 
-    private static let ttl = ttlAction { nearestSecond(toMilliseconds: $0) }
-    private static let pttl = ttlAction { $0 }
-    private static let expiretime = ttlAction { nearestSecond(toMilliseconds: Expiry.now + $0) }
-    private static let pexpiretime = ttlAction { Expiry.now + $0 }
-
-    private static func nearestSecond(toMilliseconds milliseconds: Int64) -> Int64 {
-        (milliseconds + 500) / 1000
-    }
+    private static let ttl = ttlAction { Expiry.Unit.seconds.number(for: $0) }
+    private static let pttl = ttlAction { Expiry.Unit.milliseconds.number(for: $0) }
+    private static let expiretime = ttlAction { Expiry.Unit.seconds.number(for: ClusterClock.wallNow + $0) }
+    private static let pexpiretime = ttlAction { Expiry.Unit.milliseconds.number(for: ClusterClock.wallNow + $0) }
 }

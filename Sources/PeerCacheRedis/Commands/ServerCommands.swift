@@ -1,4 +1,6 @@
 internal import NIOCore
+internal import PeerCacheCore
+internal import PeerCacheTransport
 
 /// The commands that describe the server or act on whole databases.
 extension Command {
@@ -93,7 +95,7 @@ extension Command {
     }
 
     private static func time(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
-        let (seconds, milliseconds) = Expiry.now.quotientAndRemainder(dividingBy: 1000)
+        let (seconds, milliseconds) = ClusterClock.wallNow.milliseconds.quotientAndRemainder(dividingBy: 1000)
         let microseconds = milliseconds * 1000
         return .list([.string("\(seconds)"), .string("\(microseconds)")])
     }

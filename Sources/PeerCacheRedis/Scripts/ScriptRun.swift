@@ -13,7 +13,9 @@ struct ScriptRun: Sendable {
     let database: Int
     let server: RedisServer
 
-    private static let timedOut = Reply.error("ERR the script ran for more than \(LuaStates.timeMax.milliseconds) ms and was aborted")
+    private static let timedOut = Reply.error(
+        "ERR the script ran for more than \(LuaStates.timeMax.millisecondsRoundedUp) ms and was aborted"
+    )
     private static let outOfMemory = Reply.error("ERR the script exceeded its memory limit of \(LuaStates.bytesMax >> 20) MiB")
 
     var command: AtomicCommand {
