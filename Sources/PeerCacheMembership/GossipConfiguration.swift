@@ -67,8 +67,8 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var membersMax = 4_096
     /// The table keeps `max(departedMax, 4 * N)` departed members, where `N` is the number of present members. The oldest are purged first.
     package var departedMax = 1_024
-    /// The number of whole hours for which departed members are kept, 1...1,000.
-    package var departedHours: UInt64 = 24
+    /// How long departed members are kept. It must be a whole number of hours, 1...1,000.
+    package var departedRetention: Duration = .seconds(24 * 3_600)
 
     // MARK: Crash detection
 

@@ -245,7 +245,7 @@ extension GossipMachine {
 
     /// Purges old departed members. The cutoff advances in whole hours, so that peers purge the same members despite slight clock skew.
     mutating func advanceCutoff() {
-        let retention = Self.hour * Int(clamping: configuration.departedHours)
+        let retention = TimeSpan(configuration.departedRetention)
         let cutoff = ClockReading(at: now.reading.time.roundedDown(toMultipleOf: Self.hour) - retention)
         guard cutoff > departedCutoff else { return }
         departedCutoff = cutoff

@@ -10,11 +10,13 @@ extension Settings {
     private static let databaseCounts = 1...1024
     private static let cacheNameBytes = 1...128
 
-    private static let secondsPerUnit: [Character: Int] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
-    /// Each number in a duration must be below this limit, so that converting it to seconds cannot overflow.
+    private static let durationUnits: [Character: Duration] = [
+        "s": .seconds(1), "m": .seconds(60), "h": .seconds(3_600), "d": .seconds(86_400),
+    ]
+    /// Each number in a duration must be below this limit, so that multiplying it by its unit cannot overflow.
     private static let durationNumberLimit = 1 << 32
     /// The longest duration, which is four years.
-    private static let durationSecondsMax = 1_460 * 86_400
+    private static let durationMax = Duration.seconds(1_460 * 86_400)
 
     /// The validated configuration of the node's peer. Reading it opens no sockets.
     var peerConfiguration: CachePeerConfiguration {
@@ -94,24 +96,24 @@ extension Settings {
     private func duration(_ name: String) throws(PeerCacheError) -> Duration? {
         guard let text = text(name) else { return nil }
 
-        var seconds = 0
+        var total = Duration.zero
         var rest = Substring(text.filter { !$0.isWhitespace })
         while !rest.isEmpty {
             let digits = rest.prefix { $0.isASCII && $0.isNumber }
             rest = rest.dropFirst(digits.count)
-            let unitSeconds = rest.first.flatMap { Self.secondsPerUnit[$0] }
+            let unit = rest.first.flatMap { Self.durationUnits[$0] }
             rest = rest.dropFirst()
 
-            guard let count = Int(digits), count < Self.durationNumberLimit, let unitSeconds else {
+            guard let count = Int(digits), count < Self.durationNumberLimit, let unit else {
                 throw invalidValueError(name, "use a number followed by s, m, h or d, for example 90s, 10m or 1h30m")
             }
-            seconds += count * unitSeconds
+            total += unit * count
         }
 
-        guard (1...Self.durationSecondsMax).contains(seconds) else {
+        guard total > .zero, total <= Self.durationMax else {
             throw invalidValueError(name, "use 1s to 1460d")
         }
-        return .seconds(seconds)
+        return total
     }
 
     private static func isLoopback(_ host: String) -> Bool {

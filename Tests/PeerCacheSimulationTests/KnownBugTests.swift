@@ -152,7 +152,7 @@ import Testing
 
     @Test("quickwit-oss/chitchat#161, #155: dead members are purged everywhere and not gossiped again") func deadMembersArePurged() {
         var configuration = GossipConfiguration()
-        configuration.departedHours = 1
+        configuration.departedRetention = .seconds(3_600)
         let cluster = cluster(3, configuration: configuration)
         cluster.apply(.clockOffset(0, milliseconds: 4_000))
         cluster.apply(.clockOffset(1, milliseconds: -4_000))

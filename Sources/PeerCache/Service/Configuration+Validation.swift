@@ -16,14 +16,13 @@ extension CachePeerConfiguration {
     private static let transferRateRange = (64 * 1024)...(16 * gibibyte)
     private static let minimumPeersRange = 1...65_535
 
-    private static let secondsPerHour = 3600
-    private static let requestTimeoutMillisecondsMin = 10
-    private static let requestTimeoutSecondsMax = 60
-    private static let isolationTimeoutHoursMax = 24
-    private static let leaveGraceSecondsMax = 300
-    private static let handOverTimeoutSecondsMax = 600
-    private static let strictResetSecondsMin = 1
-    private static let strictResetHoursMax = 24
+    private static let requestTimeoutMin = Duration.milliseconds(10)
+    private static let requestTimeoutMax = Duration.seconds(60)
+    private static let isolationTimeoutMax = Duration.hours(24)
+    private static let leaveGraceMax = Duration.seconds(300)
+    private static let handOverTimeoutMax = Duration.seconds(600)
+    private static let strictResetMin = Duration.seconds(1)
+    private static let strictResetMax = Duration.hours(24)
 
     /// Checks all settings except `discovery` and `security`, which are checked while they are converted.
     func validateSettings(ceiling: MemoryCeiling) throws(PeerCacheError) {
@@ -154,25 +153,24 @@ extension CachePeerConfiguration {
     }
 
     private func validateTimeouts() throws(PeerCacheError) {
-        let requestTimeoutRange =
-            Duration.milliseconds(Self.requestTimeoutMillisecondsMin)...Duration.seconds(Self.requestTimeoutSecondsMax)
+        let requestTimeoutRange = Self.requestTimeoutMin...Self.requestTimeoutMax
         try check(
             requestTimeoutRange.contains(requestTimeout),
             property: "requestTimeout",
             value: requestTimeout,
-            advice: "use \(Self.requestTimeoutMillisecondsMin) ms...\(Self.requestTimeoutSecondsMax) s"
+            advice: "use \(Self.requestTimeoutMin.millisecondsRoundedUp) ms...\(Self.requestTimeoutMax.components.seconds) s"
         )
 
-        let isolationTimeoutRange = Duration.zero...Duration.seconds(Self.isolationTimeoutHoursMax * Self.secondsPerHour)
+        let isolationTimeoutRange = Duration.zero...Self.isolationTimeoutMax
         try check(
             isolationTimeoutRange.contains(isolationTimeout),
             property: "isolationTimeout",
             value: isolationTimeout,
-            advice: "use 0...\(Self.isolationTimeoutHoursMax) h"
+            advice: "use 0...\(describeHours(Self.isolationTimeoutMax))"
         )
 
-        try checkRange(of: "leaveGrace", value: leaveGrace, secondsMax: Self.leaveGraceSecondsMax)
-        try checkRange(of: "handOverTimeout", value: handOverTimeout, secondsMax: Self.handOverTimeoutSecondsMax)
+        try checkRange(of: "leaveGrace", value: leaveGrace, limit: Self.leaveGraceMax)
+        try checkRange(of: "handOverTimeout", value: handOverTimeout, limit: Self.handOverTimeoutMax)
     }
 
     private func validateReplication() throws(PeerCacheError) {
@@ -193,12 +191,12 @@ extension CachePeerConfiguration {
             )
         }
         if let strictResetAfter {
-            let range = Duration.seconds(Self.strictResetSecondsMin)...Duration.seconds(Self.strictResetHoursMax * Self.secondsPerHour)
+            let range = Self.strictResetMin...Self.strictResetMax
             try check(
                 range.contains(strictResetAfter),
                 property: "strictResetAfter",
                 value: strictResetAfter,
-                advice: "use \(Self.strictResetSecondsMin) s...\(Self.strictResetHoursMax) h, or nil"
+                advice: "use \(Self.strictResetMin.components.seconds) s...\(describeHours(Self.strictResetMax)), or nil"
             )
         }
     }
@@ -218,9 +216,14 @@ extension CachePeerConfiguration {
         try check(allowed.contains(value), property: property, value: value, advice: "use \(allowed)")
     }
 
-    private func checkRange(of property: String, value: Duration, secondsMax: Int) throws(PeerCacheError) {
-        let allowed = Duration.zero...Duration.seconds(secondsMax)
-        try check(allowed.contains(value), property: property, value: value, advice: "use 0...\(secondsMax) s")
+    private func checkRange(of property: String, value: Duration, limit: Duration) throws(PeerCacheError) {
+        let allowed = Duration.zero...limit
+        try check(allowed.contains(value), property: property, value: value, advice: "use 0...\(limit.components.seconds) s")
+    }
+
+    private func describeHours(_ duration: Duration) -> String {
+        let hours: Int = TimeSpan(duration) / TimeSpan(Duration.hours(1))
+        return "\(hours) h"
     }
 
     /// Formats a size for an error message.
