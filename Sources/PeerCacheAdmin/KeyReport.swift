@@ -1,3 +1,4 @@
+package import PeerCacheCore
 package import PeerCacheProtocol
 
 /// The result of a lookup on the key page. Its properties mirror those of the public `KeyExplanation`.
@@ -5,12 +6,12 @@ package struct KeyReport: Sendable {
     /// The last write of the key, or the reason why its value was lost.
     package struct Event: Sendable {
         package var loss: WireMiss?
-        package var millisecondsAgo: Int64?
+        package var age: TimeSpan?
         package var peer: String?
 
-        package init(loss: WireMiss? = nil, millisecondsAgo: Int64? = nil, peer: String? = nil) {
+        package init(loss: WireMiss? = nil, age: TimeSpan? = nil, peer: String? = nil) {
             self.loss = loss
-            self.millisecondsAgo = millisecondsAgo
+            self.age = age
             self.peer = peer
         }
     }
@@ -21,7 +22,7 @@ package struct KeyReport: Sendable {
     package var answeredBy: String?
     package var isStored: Bool
     package var stamp: String?
-    package var ttlLeftMilliseconds: Int64?
+    package var ttlLeft: Duration?
     package var hasNearCopy: Bool
     package var lastRead: ValueSource?
     package var lastEvent: Event?
@@ -34,7 +35,7 @@ package struct KeyReport: Sendable {
         answeredBy: String? = nil,
         isStored: Bool,
         stamp: String? = nil,
-        ttlLeftMilliseconds: Int64? = nil,
+        ttlLeft: Duration? = nil,
         hasNearCopy: Bool,
         lastRead: ValueSource? = nil,
         lastEvent: Event? = nil,
@@ -46,7 +47,7 @@ package struct KeyReport: Sendable {
         self.answeredBy = answeredBy
         self.isStored = isStored
         self.stamp = stamp
-        self.ttlLeftMilliseconds = ttlLeftMilliseconds
+        self.ttlLeft = ttlLeft
         self.hasNearCopy = hasNearCopy
         self.lastRead = lastRead
         self.lastEvent = lastEvent

@@ -43,7 +43,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             status.members[4].updateStatus { $0.owed = 1200 }
             status.members[5].status = .left
             status.members[5].reported = nil
-            status.members[5].secondsSinceDeparture = 40
+            status.members[5].timeSinceDeparture = .seconds(40)
             status.members[11].updateStatus { status in
                 status.reasons = ["1365 slots are being gathered"]
                 status.unsettled = 1365
@@ -238,7 +238,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                 address: address,
                 zone: zone,
                 status: .alive,
-                uptimeSeconds: 96_000,
+                uptime: .seconds(96_000),
                 ownedSlots: reported.ownedSlots,
                 reported: reported
             )
@@ -287,7 +287,7 @@ extension ClusterStatus.Member {
     mutating func markDead(cause: DeathCause, seconds: Int) {
         status = .dead
         self.cause = cause
-        secondsSinceDeparture = seconds
+        timeSinceDeparture = .seconds(seconds)
         reported = nil
         ownedSlots = 0
     }

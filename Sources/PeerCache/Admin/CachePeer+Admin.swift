@@ -71,6 +71,9 @@ private struct PeerAdminSource: AdminDataSource {
         } catch {
             throw KeyLookupError(message: error.coded?.message ?? "\(error)")
         }
+        let lastEvent = found.lastEvent.map { event in
+            KeyReport.Event(loss: event.loss?.wire, age: event.millisecondsAgo.map(TimeSpan.milliseconds(_:)), peer: event.peer)
+        }
         return KeyReport(
             slot: found.slot,
             owner: found.owner,
@@ -78,10 +81,10 @@ private struct PeerAdminSource: AdminDataSource {
             answeredBy: found.answeredBy,
             isStored: found.isHeld,
             stamp: found.stamp,
-            ttlLeftMilliseconds: found.ttlLeftMilliseconds,
+            ttlLeft: found.ttlLeftMilliseconds.map { Duration.milliseconds($0) },
             hasNearCopy: found.hasNearCopy,
             lastRead: lastRead,
-            lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) },
+            lastEvent: lastEvent,
             dropReason: found.dropReason
         )
     }

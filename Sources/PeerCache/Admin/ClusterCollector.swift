@@ -99,19 +99,17 @@ final class ClusterCollector: Sendable {
         let routing = cluster.routing
         let owned = routing.placement.ownedSlotCounts
         let now = cluster.time
-        func seconds(since clock: ClockReading) -> Int? {
+        func time(since clock: ClockReading) -> Duration? {
             guard clock != .zero else { return nil }
             let elapsed = max(.zero, now - clock.time)
-            return elapsed / .seconds(1)
+            return elapsed.roundedDownToSeconds.duration
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
-            var departedSeconds: Int?
+            var timeSinceDeparture: Duration?
             if !member.status.isPresent {
                 // A departure at an unknown time counts as too old to list.
-                departedSeconds = seconds(since: member.since) ?? .max
-            }
-            if let departedSeconds, departedSeconds > ClusterStatus.departedSecondsMax {
-                return nil
+                guard let elapsed = time(since: member.since), elapsed <= ClusterStatus.departedRetention else { return nil }
+                timeSinceDeparture = elapsed
             }
             let isMe = member.record.id == cluster.me
             return ClusterStatus.Member(
@@ -121,8 +119,8 @@ final class ClusterCollector: Sendable {
                 zone: member.record.zone,
                 status: member.status,
                 cause: member.cause,
-                secondsSinceDeparture: departedSeconds,
-                uptimeSeconds: seconds(since: member.record.started),
+                timeSinceDeparture: timeSinceDeparture,
+                uptime: time(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
                 reported: isMe ? localStatus() : statuses[member.record.id]
             )

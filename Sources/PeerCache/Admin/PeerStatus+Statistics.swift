@@ -4,18 +4,18 @@ internal import PeerCacheRegions
 
 extension PeerStatus.Cache {
     /// How long reads must have been slower than loads before a cache is reported as useless.
-    private static let uselessAfterSeconds = 600
+    private static let uselessAfter = TimeSpan.seconds(600)
 
     /// - Parameters:
     ///   - totals: The cache's totals since the peer started.
-    ///   - failingSeconds: How long loads have been failing, if known.
-    ///   - slowerThanLoaderSeconds: How long reads have been slower than loads.
+    ///   - failingFor: How long loads have been failing, if known.
+    ///   - slowerThanLoaderFor: How long reads have been slower than loads.
     init(
         _ cache: UntypedCache,
         _ totals: CacheSample,
         since before: CacheSample?,
-        failingSeconds: Int?,
-        slowerThanLoaderSeconds: Int?
+        failingFor: TimeSpan?,
+        slowerThanLoaderFor: TimeSpan?
     ) {
         let delta = totals.since(before)
         let usage = cache.entries.store.usage(of: cache.index)
@@ -25,12 +25,12 @@ extension PeerStatus.Cache {
 
         var failure: PeerStatus.LoadFailure?
         if delta.loadErrors > 0, let error = cache.statistics.metrics.loadError.withLock({ $0 }) {
-            failure = PeerStatus.LoadFailure(error, cache, seconds: failingSeconds ?? 0)
+            failure = PeerStatus.LoadFailure(error, cache, failingFor: failingFor ?? .zero)
         }
 
         let canServeStale = options.staleFor > .zero && cache.descriptor.loader != nil
         let softTimeout = canServeStale ? options.softTimeout : nil
-        let isUseless = (slowerThanLoaderSeconds ?? 0) >= Self.uselessAfterSeconds
+        let isUseless = (slowerThanLoaderFor ?? .zero) >= Self.uselessAfter
         let costs = Costs(
             readSeconds: Double(delta.readNanoseconds) / 1e9,
             loadSeconds: Double(delta.loadNanoseconds) / 1e9,
@@ -69,7 +69,7 @@ extension PeerStatus.Cache {
 }
 
 extension PeerStatus.LoadFailure {
-    init(_ error: any Error, _ cache: UntypedCache, seconds: Int) {
+    init(_ error: any Error, _ cache: UntypedCache, failingFor: TimeSpan) {
         let options = cache.descriptor.options
         let text =
             switch error {
@@ -81,6 +81,7 @@ extension PeerStatus.LoadFailure {
             default:
                 "\(error)"
             }
+        let seconds: Int = failingFor / .seconds(1)
         self.init(
             text: String(text.prefix(Self.textMax)),
             seconds: seconds,

@@ -156,8 +156,8 @@ final class RecentStatistics: Sendable {
     func status(_ stats: PeerStatistics) -> PeerStatus {
         let now = Sample(stats)
         let routing = stats.routing
-        func seconds(since start: MonotonicTime) -> Int {
-            (now.takenAt - start) / .seconds(1)
+        func time(since start: MonotonicTime) -> TimeSpan {
+            now.takenAt - start
         }
         let history: State = state.withLock { state in
             state.trackDigest(routing.digest, at: now.takenAt)
@@ -176,8 +176,8 @@ final class RecentStatistics: Sendable {
                 cache,
                 now.caches[index],
                 since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
-                failingSeconds: history.failingSince[index].map { seconds(since: $0) },
-                slowerThanLoaderSeconds: history.slowerThanLoaderSince[index].map { seconds(since: $0) }
+                failingFor: history.failingSince[index].map { time(since: $0) },
+                slowerThanLoaderFor: history.slowerThanLoaderSince[index].map { time(since: $0) }
             )
         }
         let selected = Self.mostRead(caches)
@@ -186,10 +186,10 @@ final class RecentStatistics: Sendable {
             name: configuration.identity.name,
             zone: configuration.identity.zone,
             address: record?.address.description ?? "",
-            seconds: seconds(since: history.startedAt ?? now.takenAt),
+            seconds: time(since: history.startedAt ?? now.takenAt) / .seconds(1),
             reasons: stats.unreadyReasons.all,
             digest: String(routing.digest, radix: 16),
-            digestSeconds: seconds(since: history.digest?.since ?? now.takenAt),
+            digestSeconds: time(since: history.digest?.since ?? now.takenAt) / .seconds(1),
             ownedSlots: routing.myIndex.map { routing.placement.ownedSlotCounts[$0] } ?? 0,
             unsettled: slots.unsettled,
             owed: slots.owed,

@@ -70,9 +70,8 @@ enum MembershipLog {
                 return "\(member.record.address) suspect"
             case .dead:
                 let age = max(.zero, now - member.since.time)
-                let wholeSeconds = age / .seconds(1)
-                guard TimeSpan.seconds(1) * wholeSeconds <= recentDeathAgeMax else { return nil }
-                return "\(member.record.address) dead for \(wholeSeconds) s"
+                guard age.roundedDownToSeconds <= recentDeathAgeMax else { return nil }
+                return "\(member.record.address) dead for \(age.duration.components.seconds) s"
             case .alive, .leaving, .left:
                 return nil
             }

@@ -78,8 +78,8 @@ extension AdminPage {
         if let loss = event.loss {
             parts.append("\(loss.displayText)")
         }
-        if let milliseconds = event.millisecondsAgo {
-            parts.append("\(NumberFormat.duration(milliseconds: Double(max(0, milliseconds)))) ago")
+        if let age = event.age {
+            parts.append("\(NumberFormat.duration(milliseconds: Double(max(0, age.milliseconds)))) ago")
         }
         let description = HTML.joined(parts, separator: ", ")
         guard let peer = event.peer else { return description }
@@ -95,8 +95,8 @@ extension AdminPage {
 
 extension KeyReport {
     fileprivate var expiryText: String {
-        guard let ttlLeftMilliseconds else { return "never" }
-        return "in \(NumberFormat.span(seconds: Int(ttlLeftMilliseconds / 1000)))"
+        guard let ttlLeft else { return "never" }
+        return "in \(NumberFormat.span(ttlLeft))"
     }
 }
 

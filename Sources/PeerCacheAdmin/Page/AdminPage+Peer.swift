@@ -27,8 +27,8 @@ extension AdminPage {
         if !member.zone.isEmpty {
             fields.add("Zone", .name(member.zone))
         }
-        if let seconds = member.uptimeSeconds {
-            fields.add("Started", "\(NumberFormat.span(seconds: seconds)) ago")
+        if let uptime = member.uptime {
+            fields.add("Started", "\(NumberFormat.span(uptime)) ago")
         }
         fields.add("Owns", "\(NumberFormat.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys")
         return "<section><h2>\(HTML.name(member.title))</h2>\(fields.html)</section>"
@@ -51,7 +51,7 @@ extension AdminPage {
         }
         fields.add("Event loops", text: report.loopDelayText)
         fields.add("Process", text: report.processText)
-        fields.add("Member list", "<code>\(report.digest)</code>, unchanged for \(NumberFormat.span(seconds: report.digestSeconds))")
+        fields.add("Member list", "<code>\(report.digest)</code>, unchanged for \(NumberFormat.span(.seconds(report.digestSeconds)))")
         for region in report.regions ?? [] {
             fields.add("Region \(region.name)", .name(region.stateText))
         }
@@ -113,11 +113,10 @@ extension PeerStatus {
 
 extension PeerStatus.Region {
     fileprivate var stateText: String {
-        let delaySeconds = Int(behindMilliseconds / 1_000)
-        guard delaySeconds > 0 else {
+        guard delay >= .seconds(1) else {
             return isReached ? "up to date" : "unreachable"
         }
-        let delay = "invalidations delayed by \(NumberFormat.span(seconds: delaySeconds))"
-        return isReached ? delay : "unreachable, \(delay)"
+        let delayText = "invalidations delayed by \(NumberFormat.span(delay))"
+        return isReached ? delayText : "unreachable, \(delayText)"
     }
 }

@@ -18,7 +18,7 @@ extension ClusterStatus.Member {
         return "\(cause)"
     }
 
-    var timeSinceDeparture: String { NumberFormat.span(seconds: secondsSinceDeparture ?? 0) }
+    var timeSinceDepartureText: String { NumberFormat.span(timeSinceDeparture ?? .zero) }
 
     /// The severity of the member's state, which determines the colour of its card.
     var level: Finding.Level {
@@ -35,7 +35,7 @@ extension ClusterStatus.Member {
     var statusSummary: String {
         switch status {
         case .dead:
-            "\(causeText) \(timeSinceDeparture) ago"
+            "\(causeText) \(timeSinceDepartureText) ago"
         case .suspect:
             "not responding"
         case .leaving:
@@ -63,6 +63,6 @@ extension ClusterStatus.Member {
         if !zone.isEmpty {
             return zone
         }
-        return "up \(NumberFormat.span(seconds: uptimeSeconds ?? reported.seconds))"
+        return "up \(NumberFormat.span(uptime ?? .seconds(reported.seconds)))"
     }
 }

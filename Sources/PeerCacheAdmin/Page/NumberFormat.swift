@@ -68,7 +68,8 @@ enum NumberFormat {
     }
 
     /// Formats a long duration in the largest unit of which it has at least two.
-    static func span(seconds: Int) -> String {
+    static func span(_ duration: Duration) -> String {
+        let seconds = Int(clamping: duration.components.seconds)
         let minute = 60
         let hour = 60 * minute
         let day = 24 * hour

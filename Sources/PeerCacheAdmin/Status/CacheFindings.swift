@@ -53,7 +53,7 @@ extension ClusterStatus {
             title: "\(cache.name) had stale values",
             detail: """
                 In the last hour, \(audit.stale) of \(audit.checked) checked values differed from the source; \
-                the oldest had been cached for \(NumberFormat.span(seconds: audit.oldestSeconds)).
+                the oldest had been cached for \(NumberFormat.span(.seconds(audit.oldestSeconds))).
                 """,
             remedy: "Find the code that changes this data without invalidating it. The peers' logs name the keys that were removed."
         )
@@ -108,7 +108,7 @@ extension ClusterStatus {
 
         let staleSeconds = failures.map(\.staleSeconds).min() ?? 0
         if staleSeconds > 0, failures.count == caches.count {
-            detail += ". Stale values can be served for another \(NumberFormat.span(seconds: staleSeconds))."
+            detail += ". Stale values can be served for another \(NumberFormat.span(.seconds(staleSeconds)))."
         } else {
             detail += ". Reads fail on a cache miss."
         }

@@ -4,13 +4,13 @@ internal import PeerCacheMembership
 
 extension ClusterStatus {
     /// Member lists differ briefly during a deploy. If they differ for this long, the cluster is considered partitioned.
-    private static let convergenceSeconds = 20
+    private static let convergenceTime = Duration.seconds(20)
     /// The time within which a supervisor is expected to restart a dead process.
-    private static let restartSeconds = 120
+    private static let restartTime = Duration.seconds(120)
     /// The delay of invalidations to a remote region above which the region is reported.
-    private static let regionDelayMillisecondsMax: Int64 = 10_000
+    private static let regionDelayMax = Duration.seconds(10)
     /// The delay of invalidations to a remote region from which an operator should act.
-    private static let urgentRegionDelaySeconds = 120
+    private static let urgentRegionDelay = Duration.seconds(120)
 
     /// All findings, starting with those that need an operator. A healthy cluster gets a single `good` finding in addition to any advice.
     var findings: [Finding] {
@@ -53,7 +53,7 @@ extension ClusterStatus {
 
         let groupSizes = groups.values.map(\.count).sorted(by: >)
         let sizes = groupSizes.map { "\($0)" }.joined(separator: " and ")
-        let isPersistent = reported.allSatisfy { $0.digestSeconds >= Self.convergenceSeconds }
+        let isPersistent = reported.allSatisfy { Duration.seconds($0.digestSeconds) >= Self.convergenceTime }
         guard isPersistent else {
             return .moving(title: "The member list is changing", detail: "Groups of \(sizes) peers should converge shortly.")
         }
@@ -73,15 +73,15 @@ extension ClusterStatus {
         let pronoun: String
         if dead.count == 1 {
             let cause = Finding.capitalized(dead[0].causeText)
-            detail = "\(cause), \(dead[0].timeSinceDeparture) ago. Other peers now serve its keys."
+            detail = "\(cause), \(dead[0].timeSinceDepartureText) ago. Other peers now serve its keys."
             pronoun = "it"
         } else {
-            let causes = dead.map { "\($0.title) (\($0.causeText), \($0.timeSinceDeparture) ago)" }
+            let causes = dead.map { "\($0.title) (\($0.causeText), \($0.timeSinceDepartureText) ago)" }
             detail = "\(Finding.list(causes)). Other peers now serve their keys."
             pronoun = "them"
         }
 
-        let mayStillRestart = dead.allSatisfy { ($0.secondsSinceDeparture ?? 0) < Self.restartSeconds }
+        let mayStillRestart = dead.allSatisfy { ($0.timeSinceDeparture ?? .zero) < Self.restartTime }
         if mayStillRestart {
             return .moving(title: title, detail: detail, remedy: "Nothing to do if your supervisor restarts \(pronoun).")
         }
@@ -150,21 +150,21 @@ extension ClusterStatus {
 
     private var delayedRegions: [Finding] {
         let reports = reported.flatMap { $0.regions ?? [] }
-        let delayed = reports.filter { !$0.isReached || $0.behindMilliseconds > Self.regionDelayMillisecondsMax }
+        let delayed = reports.filter { !$0.isReached || $0.delay > Self.regionDelayMax }
         let reportsByRegion = Dictionary(grouping: delayed, by: \.name)
         return reportsByRegion.sorted { $0.key < $1.key }.map { name, reports in
-            let milliseconds = reports.map(\.behindMilliseconds).max() ?? 0
-            return delayedRegion(name, seconds: Int(milliseconds / 1_000))
+            let longestDelay = reports.map(\.delay).max() ?? .zero
+            return delayedRegion(name, by: longestDelay)
         }
     }
 
-    private func delayedRegion(_ name: String, seconds: Int) -> Finding {
+    private func delayedRegion(_ name: String, by delay: Duration) -> Finding {
         let title = "Invalidations to region \(name) are delayed"
-        guard seconds > 0 else {
+        guard delay >= .seconds(1) else {
             return .moving(title: title, detail: "The region is unreachable.")
         }
-        let detail = "The oldest has been queued for \(NumberFormat.span(seconds: seconds)), so that region may serve stale values."
-        if seconds < Self.urgentRegionDelaySeconds {
+        let detail = "The oldest has been queued for \(NumberFormat.span(delay)), so that region may serve stale values."
+        if delay < Self.urgentRegionDelay {
             return .moving(title: title, detail: detail)
         }
         return .wrong(title: title, detail: detail, remedy: "Check that the peers of both regions can reach each other.")

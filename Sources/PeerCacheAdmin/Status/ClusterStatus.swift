@@ -10,9 +10,9 @@ package struct ClusterStatus: Sendable {
         package var zone: String
         package var status: MemberStatus
         package var cause: DeathCause?
-        package var secondsSinceDeparture: Int?
-        /// The member's uptime in seconds, if it is known.
-        package var uptimeSeconds: Int?
+        package var timeSinceDeparture: Duration?
+        /// The member's uptime, if it is known.
+        package var uptime: Duration?
         package var ownedSlots: Int
         /// The status that the member reported, or nil if it did not respond or is no longer in the cluster.
         package var reported: PeerStatus?
@@ -24,8 +24,8 @@ package struct ClusterStatus: Sendable {
             zone: String,
             status: MemberStatus,
             cause: DeathCause? = nil,
-            secondsSinceDeparture: Int? = nil,
-            uptimeSeconds: Int? = nil,
+            timeSinceDeparture: Duration? = nil,
+            uptime: Duration? = nil,
             ownedSlots: Int,
             reported: PeerStatus? = nil
         ) {
@@ -35,8 +35,8 @@ package struct ClusterStatus: Sendable {
             self.zone = zone
             self.status = status
             self.cause = cause
-            self.secondsSinceDeparture = secondsSinceDeparture
-            self.uptimeSeconds = uptimeSeconds
+            self.timeSinceDeparture = timeSinceDeparture
+            self.uptime = uptime
             self.ownedSlots = ownedSlots
             self.reported = reported
         }
@@ -90,7 +90,7 @@ package struct ClusterStatus: Sendable {
     }
 
     /// How long a member stays in ``members`` after it has left or died.
-    package static let departedSecondsMax = 600
+    package static let departedRetention = Duration.seconds(600)
     /// The memory utilization above which a store counts as nearly full.
     private static let nearlyFullUtilization = 0.9
 

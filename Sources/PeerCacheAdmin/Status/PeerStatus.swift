@@ -258,6 +258,8 @@ package struct PeerStatus: Codable, Sendable {
         package var behindMilliseconds: Int64
         package var keysWaiting: Int
 
+        var delay: Duration { .milliseconds(behindMilliseconds) }
+
         package init(name: String, isReached: Bool, behindMilliseconds: Int64, keysWaiting: Int) {
             self.name = name
             self.isReached = isReached

@@ -61,6 +61,9 @@ package struct TimeSpan: Hashable, Comparable, Sendable {
     /// The number of seconds, including the fraction.
     @inlinable package var seconds: Double { Double(nanoseconds) / Double(Self.nanosecondsPerSecond) }
 
+    /// The span without its fraction of a second.
+    @inlinable package var roundedDownToSeconds: TimeSpan { .seconds(nanoseconds / Self.nanosecondsPerSecond) }
+
     /// The span without its fraction of a millisecond.
     @inlinable package var roundedDownToMilliseconds: TimeSpan { .milliseconds(milliseconds) }
 

@@ -50,10 +50,10 @@ import PeerCacheTestTraits
             answeredBy: ids.last,
             isStored: true,
             stamp: "1798000000000.2@ab12cd34",
-            ttlLeftMilliseconds: 251_789,
+            ttlLeft: .milliseconds(251_789),
             hasNearCopy: true,
             lastRead: .peer,
-            lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last)
+            lastEvent: KeyReport.Event(loss: nil, age: .milliseconds(48_211), peer: ids.last)
         )
     }
 
