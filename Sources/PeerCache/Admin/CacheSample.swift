@@ -16,9 +16,9 @@ struct CacheSample: Sendable {
     var readHistogram: [UInt64]
     var loadHistogram: [UInt64]
     /// The total duration of the reads that missed the near cache.
-    var readNanoseconds: UInt64
+    var readTime: TotalTime
     /// The total duration of the loader calls.
-    var loadNanoseconds: UInt64
+    var loadTime: TotalTime
 
     init(_ cache: UntypedCache) {
         let counters = cache.statistics.counters
@@ -35,11 +35,11 @@ struct CacheSample: Sendable {
 
         let readDurations = cache.statistics.metrics.operations.reading(.get)
         readHistogram = readDurations.counts
-        readNanoseconds = readDurations.nanoseconds
+        readTime = readDurations.sum
 
         let loadDurations = cache.statistics.metrics.loadDuration.durations.reading(.all)
         loadHistogram = loadDurations.counts
-        loadNanoseconds = loadDurations.nanoseconds
+        loadTime = loadDurations.sum
     }
 
     /// Returns the activity since an earlier sample, or the totals if there is none.
@@ -58,8 +58,8 @@ struct CacheSample: Sendable {
         delta.evictions &-= before.evictions
         delta.readHistogram = zip(readHistogram, before.readHistogram).map { $0 &- $1 }
         delta.loadHistogram = zip(loadHistogram, before.loadHistogram).map { $0 &- $1 }
-        delta.readNanoseconds &-= before.readNanoseconds
-        delta.loadNanoseconds &-= before.loadNanoseconds
+        delta.readTime = readTime.since(before.readTime)
+        delta.loadTime = loadTime.since(before.loadTime)
         return delta
     }
 
@@ -67,8 +67,8 @@ struct CacheSample: Sendable {
 
     var isSlowerThanLoader: Bool {
         guard readCount > 0, loads > 0 else { return false }
-        let meanRead = Double(readNanoseconds) / Double(readCount)
-        let meanLoad = Double(loadNanoseconds) / Double(loads)
+        let meanRead = Double(readTime.nanoseconds) / Double(readCount)
+        let meanLoad = Double(loadTime.nanoseconds) / Double(loads)
         return PeerStatus.Cache.Costs.isUseless(read: meanRead, load: meanLoad)
     }
 }

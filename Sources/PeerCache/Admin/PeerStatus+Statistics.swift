@@ -32,8 +32,8 @@ extension PeerStatus.Cache {
         let softTimeout = canServeStale ? options.softTimeout : nil
         let isUseless = (slowerThanLoaderFor ?? .zero) >= Self.uselessAfter
         let costs = Costs(
-            readSeconds: Double(delta.readNanoseconds) / 1e9,
-            loadSeconds: Double(delta.loadNanoseconds) / 1e9,
+            readSeconds: delta.readTime.seconds,
+            loadSeconds: delta.loadTime.seconds,
             isUseless: delta.readCount == 0 ? nil : isUseless,
             softMilliseconds: softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 }
         )

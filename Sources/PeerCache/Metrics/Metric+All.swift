@@ -204,7 +204,7 @@ extension Metric {
         ),
         link("link_calls_total", "Requests to a peer since its connection opened") { .count($0.calls) },
         link("link_call_seconds_total", "Total duration of requests to a peer since its connection opened") {
-            .nanoseconds($0.callNanoseconds)
+            .nanoseconds($0.callTime.nanoseconds)
         },
         link("link_sent_bytes_total", "Bytes sent to a peer since its connection opened") { .count($0.sentBytes) },
         link("link_received_bytes_total", "Bytes received from a peer since its connection opened") { .count($0.receivedBytes) },

@@ -61,7 +61,7 @@ struct MetricsPage {
             buffer.writeStaticString("\"} ")
             endLine(with: sum)
         }
-        writeLine(name + "_sum", labels: labels, value: Double(reading.nanoseconds) / 1_000_000_000)
+        writeLine(name + "_sum", labels: labels, value: reading.sum.seconds)
         writeLine(name + "_count", labels: labels, count: sum)
     }
 

@@ -5,19 +5,26 @@ package struct DurationBuckets: Sendable {
     /// The bounds in seconds, formatted for the Prometheus label `le`.
     package let labels: [String]
 
-    init(microseconds: [Int64]) {
-        bounds = microseconds.map { .microseconds($0) }
+    init(bounds: [TimeSpan]) {
+        self.bounds = bounds
         labels = bounds.map { "\($0.seconds)" } + ["+Inf"]
     }
 
     /// The buckets for operations and remote calls. Durations range from 0.1 ms within a data centre to 10 s for a slow load.
-    package static let calls = DurationBuckets(
-        microseconds: [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 100_000, 500_000, 2_000_000, 10_000_000])
+    package static let calls = DurationBuckets(bounds: [
+        .microseconds(100), .microseconds(250), .microseconds(500), .milliseconds(1), .microseconds(2500), .milliseconds(5),
+        .milliseconds(10), .milliseconds(25), .milliseconds(100), .milliseconds(500), .seconds(2), .seconds(10),
+    ])
     /// The buckets for loader calls.
-    package static let loads = DurationBuckets(
-        microseconds: [5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000])
+    package static let loads = DurationBuckets(bounds: [
+        .milliseconds(5), .milliseconds(10), .milliseconds(25), .milliseconds(50), .milliseconds(100), .milliseconds(250),
+        .milliseconds(500), .seconds(1), .milliseconds(2500), .seconds(5), .seconds(10),
+    ])
     /// The buckets for the time that a task waits for an event loop.
-    package static let delays = DurationBuckets(microseconds: [1000, 5000, 20_000, 50_000, 100_000, 200_000, 500_000, 2_000_000])
+    package static let delays = DurationBuckets(bounds: [
+        .milliseconds(1), .milliseconds(5), .milliseconds(20), .milliseconds(50), .milliseconds(100), .milliseconds(200),
+        .milliseconds(500), .seconds(2),
+    ])
 
     /// Returns the bucket for a duration. A linear search is enough, because most durations are in the first buckets.
     package func index(of duration: TimeSpan) -> Int {

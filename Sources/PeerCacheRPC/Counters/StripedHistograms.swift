@@ -29,7 +29,7 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
         let start = series.rawValue * wordsPerSeries
         let sumIndex = start + wordsPerSeries - 1
         let counts = (start..<sumIndex).map { storage.value(at: $0) }
-        return HistogramReading(buckets: buckets, counts: counts, nanoseconds: storage.value(at: sumIndex))
+        return HistogramReading(buckets: buckets, counts: counts, sum: TotalTime(nanoseconds: storage.value(at: sumIndex)))
     }
 }
 
@@ -39,5 +39,5 @@ package struct HistogramReading: Sendable {
     /// The count in each bucket, not cumulative. The last bucket counts the durations that exceed all bounds.
     package var counts: [UInt64]
     /// The sum of all durations.
-    package var nanoseconds: UInt64
+    package var sum: TotalTime
 }

@@ -194,7 +194,7 @@ import PeerCacheTestTraits
             #expect(try await strict.getMany([1]) == [1: 1])
             let reads = strict.untyped.statistics.metrics.operations.reading(.getMany)
             #expect(reads.count == 1, "the duration includes the load")
-            #expect(reads.nanoseconds >= 30_000_000, "the duration includes the load")
+            #expect(reads.sum.nanoseconds >= 30_000_000, "the duration includes the load")
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
             for key in 0..<8 {
                 try await fast.set(key, key)
