@@ -1,10 +1,11 @@
 #if Hummingbird
 internal import HTTPTypes
+internal import PeerCacheCore
 
-/// The `Cache-Control` directives that apply to a shared cache (RFC 9111, RFC 5861). All durations are in seconds.
+/// The `Cache-Control` directives that apply to a shared cache (RFC 9111, RFC 5861).
 struct CacheDirectives: Sendable, Hashable {
     /// Longer durations are reduced to one year.
-    private static let secondsMax = 365 * 86_400
+    private static let durationMax = TimeSpan.seconds(365 * 86_400)
 
     var noStore = false
     var noCache = false
@@ -12,11 +13,11 @@ struct CacheDirectives: Sendable, Hashable {
     var isPublic = false
     /// Whether stale responses are forbidden by `must-revalidate`, `proxy-revalidate` or `s-maxage`.
     var mustRevalidate = false
-    var maxAge: Int?
+    var maxAge: TimeSpan?
     /// The value of `s-maxage`, which takes precedence over `maxAge`.
-    var sharedMaxAge: Int?
-    var staleWhileRevalidate: Int?
-    var staleIfError: Int?
+    var sharedMaxAge: TimeSpan?
+    var staleWhileRevalidate: TimeSpan?
+    var staleIfError: TimeSpan?
 
     /// Parses `Cache-Control`. Unknown directives are ignored. So are quoted field lists: `private="a, b"` is treated as `private`.
     init(_ fields: HTTPFields) {
@@ -80,18 +81,18 @@ struct CacheDirectives: Sendable, Hashable {
     }
 
     /// Returns the shorter of an earlier value and the seconds in `text`, so that the shortest duration wins if a directive is repeated.
-    private static func shorter(_ earlier: Int?, _ text: Substring) -> Int {
-        min(earlier ?? .max, seconds(in: text))
+    private static func shorter(_ earlier: TimeSpan?, _ text: Substring) -> TimeSpan {
+        min(earlier ?? .max, duration(in: text))
     }
 
     /// Parses a number of seconds, which may be quoted. Invalid text counts as zero.
-    private static func seconds(in text: Substring) -> Int {
+    private static func duration(in text: Substring) -> TimeSpan {
         let digits = text.trimmed.filter { $0 != "\"" }
         let asciiDigits = UInt8(ascii: "0")...UInt8(ascii: "9")
-        guard !digits.isEmpty, digits.utf8.allSatisfy(asciiDigits.contains) else { return 0 }
+        guard !digits.isEmpty, digits.utf8.allSatisfy(asciiDigits.contains) else { return .zero }
         // The conversion can fail only because the number is too large.
-        guard let seconds = Int(digits) else { return secondsMax }
-        return min(seconds, secondsMax)
+        guard let seconds = Int64(digits) else { return durationMax }
+        return min(.seconds(seconds), durationMax)
     }
 }
 #endif

@@ -34,10 +34,10 @@ extension CachePolicy {
         let allowsDefaultLifetime = try Self.allowsDefaultLifetime(response.status)
         try Self.checkIsShareable(response.headers, directives)
 
-        let explicitSeconds = directives.sharedMaxAge ?? directives.maxAge
-        if let explicitSeconds {
-            guard explicitSeconds > 0 else { throw .cacheControl }
-            freshFor = TimeToLive(capping: .seconds(explicitSeconds))
+        let explicitLifetime = directives.sharedMaxAge ?? directives.maxAge
+        if let explicitLifetime {
+            guard explicitLifetime > .zero else { throw .cacheControl }
+            freshFor = TimeToLive(capping: explicitLifetime.duration)
         } else {
             guard allowsDefaultLifetime else { throw .status }
             // Skip a response that has `Expires` but no `max-age`. That header is mostly used to mark a response as already expired.
@@ -48,7 +48,7 @@ extension CachePolicy {
 
         if directives.isPublic {
             audience = .everyone
-        } else if explicitSeconds != nil {
+        } else if explicitLifetime != nil {
             audience = .withoutAuthorization
         } else {
             audience = .anonymous
@@ -56,8 +56,8 @@ extension CachePolicy {
         guard audience.includes(requestDirectives) else { throw .credentials }
 
         let staleMax = directives.mustRevalidate ? .zero : TimeToLive(capping: options.staleFor)
-        staleWhileRevalidate = Self.staleWindow(seconds: directives.staleWhileRevalidate, limit: staleMax)
-        staleIfError = Self.staleWindow(seconds: directives.staleIfError, limit: staleMax)
+        staleWhileRevalidate = Self.staleWindow(directives.staleWhileRevalidate, limit: staleMax)
+        staleIfError = Self.staleWindow(directives.staleIfError, limit: staleMax)
     }
 
     /// Returns whether a response with this status may be cached without specifying a lifetime. Throws if it may never be cached.
@@ -82,9 +82,9 @@ extension CachePolicy {
     }
 
     /// Returns a stale window. The maximum also applies if the response specifies no window.
-    private static func staleWindow(seconds: Int?, limit: TimeToLive) -> TimeToLive {
-        guard let seconds else { return limit }
-        return min(TimeToLive(capping: .seconds(seconds)), limit)
+    private static func staleWindow(_ requested: TimeSpan?, limit: TimeToLive) -> TimeToLive {
+        guard let requested else { return limit }
+        return min(TimeToLive(capping: requested.duration), limit)
     }
 }
 
@@ -103,7 +103,7 @@ extension CachePolicy.Audience {
 
 extension CachePolicy {
     /// The limit for lifetimes and ages. It is about 35,000 years, and keeps sums of milliseconds from overflowing.
-    static let secondsMax: UInt64 = 1 << 40
+    static let durationMax = Duration.seconds(Int64(1) << 40)
 }
 
 #endif

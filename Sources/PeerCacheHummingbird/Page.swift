@@ -9,7 +9,7 @@ final class Page: Sendable {
     /// A copy of the response with `Age` and `Cache-Status` headers added.
     private struct AgedResponse {
         /// The age that the headers state, or nil if they have not been added yet.
-        var seconds: Int?
+        var age: TimeSpan?
         var response: Response
     }
 
@@ -63,7 +63,7 @@ final class Page: Sendable {
     func makeResponse(to request: Request, _ directives: RequestDirectives, now: WallTime?) -> Response {
         var result = response
         if let now {
-            result = hitResponse(ageSeconds: age(now) / .seconds(1))
+            result = hitResponse(age: age(now).roundedDownToSeconds)
         }
         if directives.isNotModified(self, request) {
             result.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
@@ -72,10 +72,11 @@ final class Page: Sendable {
         return directives.isHead ? result.createHeadResponse() : result
     }
 
-    private func hitResponse(ageSeconds: Int) -> Response {
+    private func hitResponse(age: TimeSpan) -> Response {
         agedResponse.withLock { aged in
-            if aged.seconds != ageSeconds {
-                aged.seconds = ageSeconds
+            if aged.age != age {
+                aged.age = age
+                let ageSeconds: Int = age / .seconds(1)
                 aged.response.headers[.age] = String(ageSeconds)
                 // A negative value means that the page is stale.
                 let ttl = policy.freshFor.duration.components.seconds - Int64(ageSeconds)

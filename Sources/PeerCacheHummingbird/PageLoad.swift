@@ -188,7 +188,7 @@ extension Response {
     /// The time that the response has already spent in other caches, according to its `Age` header.
     fileprivate var age: Duration {
         guard let text = headers[.age], let seconds = UInt64(text) else { return .zero }
-        return .seconds(min(seconds, CachePolicy.secondsMax))
+        return min(Duration.seconds(Int64(clamping: seconds)), CachePolicy.durationMax)
     }
 
     fileprivate func replacingBody(with bytes: ByteBuffer, trailers: HTTPFields) -> Response {

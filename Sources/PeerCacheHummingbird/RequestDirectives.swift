@@ -1,6 +1,7 @@
 #if Hummingbird
 internal import HTTPTypes
 internal import Hummingbird
+internal import PeerCacheCore
 
 /// The properties of a request that affect caching, collected in one pass over its headers.
 struct RequestDirectives {
@@ -41,7 +42,7 @@ struct RequestDirectives {
             case .cacheControl:
                 let directives = CacheDirectives(request.headers)
                 guard !directives.noStore else { return nil }
-                requiresRefresh = directives.noCache || directives.maxAge == 0
+                requiresRefresh = directives.noCache || directives.maxAge == TimeSpan.zero
             case .forwarded:
                 addSchemes(fromForwarded: field.value)
             case .forwardedProto:

@@ -2,10 +2,10 @@
 internal import PeerCacheCore
 
 extension TimeToLive {
-    /// Converts a duration to whole milliseconds, and caps it at ``CachePolicy/secondsMax``. A negative duration becomes zero.
+    /// Converts a duration to whole milliseconds, and caps it at ``CachePolicy/durationMax``. A negative duration becomes zero.
     init(capping duration: Duration) {
         let (seconds, attoseconds) = Swift.max(.zero, duration).components
-        let wholeSeconds = min(UInt64(seconds), CachePolicy.secondsMax)
+        let wholeSeconds = UInt64(min(seconds, CachePolicy.durationMax.components.seconds))
         self.init(milliseconds: wholeSeconds * 1000 + UInt64(attoseconds / Duration.attosecondsPerMillisecond))
     }
 }
