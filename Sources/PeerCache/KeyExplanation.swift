@@ -74,13 +74,9 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
 }
 
 extension KeyExplanation {
-    /// Selects the logical counter in a stamp's clock. The bits above it are the milliseconds.
-    private static let stampCounterMask: UInt64 = 0xFFFF
-
     private static func describe(_ stamp: Stamp) -> String {
-        let counter = stamp.clock.rawValue & stampCounterMask
         let origin = String(stamp.origin, radix: 16)
-        return "\(stamp.time.milliseconds).\(counter)@\(origin)"
+        return "\(stamp.time.milliseconds).\(stamp.clock.counter)@\(origin)"
     }
 
     /// Queries the key's replicas in order, starting with its owner, until one responds.

@@ -11,7 +11,7 @@ internal import Darwin
 /// Reads the host's clocks, or the simulated clocks during a simulation.
 extension ClusterClock {
     /// The interval at which periodic work runs.
-    private static let tickInterval = TimeSpan.milliseconds(100)
+    package static let tickInterval = TimeSpan.milliseconds(100)
 
     package static var monotonicNow: MonotonicTime { read(CLOCK_MONOTONIC) }
 

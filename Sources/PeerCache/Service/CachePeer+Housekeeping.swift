@@ -1,11 +1,11 @@
 internal import PeerCacheEngine
 
 extension CachePeer {
-    private static let ticksPerSecond = 10
-    private static let ticksPerSample = 10 * ticksPerSecond
-    private static let ticksPerAdvice = 600 * ticksPerSecond
+    private static let reportInterval = TimeSpan.seconds(1)
+    private static let sampleInterval = TimeSpan.seconds(10)
+    private static let adviceInterval = TimeSpan.seconds(600)
     /// How long a peer has to find other peers before it warns that it is alone.
-    private static let ticksUntilAloneWarning = 10 * ticksPerSecond
+    private static let aloneWarningDelay = TimeSpan.seconds(10)
 
     /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {
@@ -18,17 +18,17 @@ extension CachePeer {
                 handleSuspension(lasting: suspendedTime - before)
             }
             engine.tick()
-            if ticks.isMultiple(of: Self.ticksPerSecond) {
+            if ticks.isMultiple(of: Self.reportInterval / ClusterClock.tickInterval) {
                 report()
             }
-            if ticks.isMultiple(of: Self.ticksPerSample) {
+            if ticks.isMultiple(of: Self.sampleInterval / ClusterClock.tickInterval) {
                 metrics.recordSample(statistics)
             }
             // Advice needs statistics, so it comes at the end of each period.
-            if (ticks + 1).isMultiple(of: Self.ticksPerAdvice) {
+            if (ticks + 1).isMultiple(of: Self.adviceInterval / ClusterClock.tickInterval) {
                 logAdvice()
             }
-            if ticks == Self.ticksUntilAloneWarning {
+            if ticks == Self.aloneWarningDelay / ClusterClock.tickInterval {
                 warnIfAlone()
             }
             ticks += 1

@@ -2,11 +2,11 @@ internal import PeerCacheEngine
 
 /// The state that all singletons with one name share within a peer. It holds their metrics, and warns about mistakes in their setup.
 final class SingletonStatus: Sendable {
-    /// How long the peer runs before it reports a singleton that was never run. The peer ticks ten times per second.
-    private static let ticksUntilWarning = 100
+    /// How long the peer runs before it reports a singleton that was never run.
+    private static let warningDelay = TimeSpan.seconds(10)
 
     private enum Usage {
-        case neverRun(ticks: Int)
+        case neverRun(waited: TimeSpan)
         case run(activeCount: Int)
 
         var activeCount: Int {
@@ -21,7 +21,7 @@ final class SingletonStatus: Sendable {
     private let name: String
     private let firstSettings: SingletonSettings
     private let logger: Logger
-    private let usage = Lock(Usage.neverRun(ticks: 0))
+    private let usage = Lock(Usage.neverRun(waited: .zero))
     private let warningLog = LogThrottle<SingletonWarning>()
 
     init(name: String, settings: SingletonSettings, logger: Logger) {
@@ -50,9 +50,9 @@ final class SingletonStatus: Sendable {
 
     func tick() {
         let isOverdue = usage.withLock { usage -> Bool in
-            guard case .neverRun(let ticks) = usage else { return false }
-            usage = .neverRun(ticks: ticks + 1)
-            return ticks == Self.ticksUntilWarning
+            guard case .neverRun(let waited) = usage else { return false }
+            usage = .neverRun(waited: waited + ClusterClock.tickInterval)
+            return waited == Self.warningDelay
         }
         guard isOverdue else { return }
         warnOnce(.neverRun)

@@ -24,6 +24,9 @@ package struct ClockReading: Hashable, Comparable, Sendable, CustomStringConvert
     /// The reading's time, without its counter.
     @inlinable package var time: WallTime { WallTime(milliseconds: rawValue >> Self.counterBits) }
 
+    /// The counter that orders the readings within one millisecond.
+    package var counter: UInt16 { UInt16(truncatingIfNeeded: rawValue) }
+
     /// The next higher reading, or ``max`` if there is none. A full counter carries into the time.
     @inlinable package var successor: ClockReading { ClockReading(rawValue: rawValue.saturatingSum(1)) }
 

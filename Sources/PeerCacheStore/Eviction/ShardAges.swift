@@ -31,15 +31,15 @@ struct ShardAges: ~Copyable {
             return flags | UInt64(lastUse.value)
         }
 
-        fileprivate func age(at now: Tick) -> Int32 {
-            lastUse.distance(to: now)
+        fileprivate func age(at now: Tick) -> TimeSpan {
+            Tick.length * Int(lastUse.distance(to: now))
         }
     }
 
     /// Orders the shards as donors. A reloadable value ranks above any other value, and an older value ranks above a younger one.
     private struct Rank {
         var isReloadable: Bool
-        var age: Int32
+        var age: TimeSpan
 
         func isAbove(_ other: Rank) -> Bool {
             if isReloadable != other.isReloadable {
@@ -49,10 +49,10 @@ struct ShardAges: ~Copyable {
         }
     }
 
-    /// A shard can only be a donor if its oldest value has been unused for more than this many ticks (about four seconds).
-    private static let marginTicks: Int32 = 64
+    /// A shard can only be a donor if its oldest value has been unused for longer than this (about four seconds).
+    private static var margin: TimeSpan { Tick.length * 64 }
     /// The age of a donor's oldest value must also exceed `ageFactor` times the age of the oldest value in the writer's own shard.
-    private static let ageFactor: Int32 = 2
+    private static let ageFactor = 2
     /// One search for a donor examines at most this many shards.
     private static let candidatesMax = 8
 
@@ -98,12 +98,12 @@ struct ShardAges: ~Copyable {
     /// - Parameter hand: The last shard that was checked. Each shard keeps its own `hand`, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard shardCount > 1 else { return nil }
-        let ownAge = max(0, own?.age(at: now) ?? 0)
-        // The product below would overflow, and no donor could be that much older anyway.
-        guard ownAge <= Int32.max / Self.ageFactor else { return nil }
+        let ownAge = max(TimeSpan.zero, own?.age(at: now) ?? .zero)
+        // No donor can be that much older, because ages do not exceed the horizon.
+        guard ownAge <= Tick.horizon.timeSpan / Self.ageFactor else { return nil }
 
         var best: Int? = nil
-        var bestRank = Rank(isReloadable: own?.isReloadable ?? false, age: max(Self.marginTicks, ownAge * Self.ageFactor))
+        var bestRank = Rank(isReloadable: own?.isReloadable ?? false, age: max(Self.margin, ownAge * Self.ageFactor))
         for _ in 0..<min(shardCount, Self.candidatesMax) {
             hand &+= 1
             if hand >= shardCount {

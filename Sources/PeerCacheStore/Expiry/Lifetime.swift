@@ -4,10 +4,10 @@ package import PeerCacheCore
 package enum Lifetime {
     /// The longest lifetime, about 4.3 years. Two ticks can only be compared if they are at most `Tick.horizon` apart. The longest lifetime
     /// is 18 hours less than the horizon, so that an expiry time still compares correctly after the clock steps back.
-    static let ticksMax = Int64(Tick.horizon.ticks) - (1 << 20)
+    static var longest: TickSpan { TickSpan(ticks: Tick.horizon.ticks - (1 << 20)) }
 
     /// Returns `stampTime + ttl + staleWindow`, rounded down to a 64 ms tick so that all replicas agree. The result is capped at `now` plus
-    /// ``ticksMax``. No input causes an overflow.
+    /// ``longest``. No input causes an overflow.
     /// - Returns: `nil` if the entry has already expired. Without a stale window, a `ttl` of zero or less always returns `nil`.
     package static func expiry(of stamp: Stamp, ttl: Duration, staleWindow: TickSpan = .zero, now: Tick) -> Tick? {
         guard ttl > .zero || staleWindow > .zero else { return nil }
@@ -19,7 +19,7 @@ package enum Lifetime {
         let ticksUntilStamp = Int64(now.distance(to: Tick(at: stamp.time)))
         let ticksLeft = ticksUntilStamp + lifetimeTicks + Int64(staleWindow.ticks)
         guard ticksLeft > 0 else { return nil }
-        return now.later(by: TickSpan(ticks: UInt32(min(ticksLeft, ticksMax))))
+        return now.later(by: min(TickSpan(ticks: UInt32(clamping: ticksLeft)), longest))
     }
 
     /// Converts a TTL to whole milliseconds. The result is `Int64.max` if the conversion overflows, and otherwise at least zero.
