@@ -40,14 +40,10 @@ struct LocalVoter: Sendable {
     /// Returns the key's state in the local store, without its value.
     func localState(_ key: KeyView) -> QuorumRead.Response {
         guard let info = entries.store.entryInfoWithVersion(cache.id(key.hash), key.bytes.bytes) else {
-            return .init(latestKnownStamp: entries.latestKnownStamp(key), hasEntry: false)
+            return .init(latestKnownStamp: entries.latestKnownStamp(key), entry: .missing)
         }
-        return .init(
-            latestKnownStamp: info.stamp,
-            hasEntry: true,
-            isTombstone: info.isTombstone || cluster.hasExpired(info.withoutStaleWindow(cache.staleWindow).expiry),
-            version: info.sourceVersion
-        )
+        let isTombstone = info.isTombstone || cluster.hasExpired(info.withoutStaleWindow(cache.staleWindow).expiry)
+        return .init(latestKnownStamp: info.stamp, entry: isTombstone ? .tombstone : .valueOmitted, version: info.sourceVersion)
     }
 
     /// Applies a stamped write to the local store, and invalidates the near-cache entry.

@@ -86,7 +86,7 @@ package struct VoterServer: Plugin {
         guard let cache = ballot.cache else {
             // The cache is not registered here, so vote with the bucket's watermark, as if every entry had been evicted.
             let watermark = voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash))
-            let vote = QuorumRead.Response(latestKnownStamp: watermark, hasEntry: false)
+            let vote = QuorumRead.Response(latestKnownStamp: watermark, entry: .missing)
             cast(.vote(vote), ballot)
             return
         }

@@ -14,7 +14,7 @@ struct VoterState: Sendable {
     init?(_ response: Response, _ cache: CacheDescriptor) {
         switch response {
         case .value(let found, _, _):
-            let vote = QuorumRead.Response(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found))
+            let vote = QuorumRead.Response(latestKnownStamp: found.stamp, entry: .value, version: cache.version(of: found))
             self.init(vote, found: found)
         case .vote(let vote):
             self.init(vote, found: nil)

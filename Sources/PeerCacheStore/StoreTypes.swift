@@ -26,18 +26,26 @@ package struct KeyID: Hashable, Sendable {
 
 /// The metadata of a stored entry, which reads return along with the value.
 package struct EntryInfo: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
+        case value
+        case removal
+        /// The loader found no value.
+        case absence
+    }
+
     package var stamp: Stamp
     /// When the entry expires, or `nil` if it never does. A tombstone always has an expiry. See ``withoutStaleWindow(_:)``.
     package var expiry: Tick?
     /// The length of the value without its tags, or 0 for a tombstone.
     package var valueBytes: Int
-    /// Whether the entry has no value, because the key was removed or the loader found nothing.
-    package var isTombstone: Bool
-    /// Whether the entry records that the loader found no value.
-    package var isAbsence = false
+    package var kind: Kind
     package var tagCount: UInt8 = 0
     /// The entry's ``SourceVersion``, or 0 if it was not requested or the cache is not versioned.
     package var sourceVersion: UInt64 = 0
+
+    /// Whether the entry has no value, because the key was removed or the loader found nothing.
+    package var isTombstone: Bool { kind != .value }
+    package var isAbsence: Bool { kind == .absence }
 }
 
 /// The result of ``ByteStore/copy(_:_:into:now:withTags:)``.

@@ -92,7 +92,7 @@ struct StoreModel {
             return refusal
         }
 
-        var info = EntryInfo(stamp: stamp, expiry: nil, valueBytes: 0, isTombstone: false)
+        var info = EntryInfo(stamp: stamp, expiry: nil, valueBytes: 0, kind: .value)
         var fill: UInt8 = 0
         var isDead = key.bytes.count > 1024
         switch content {
@@ -109,7 +109,7 @@ struct StoreModel {
             }
         case .tombstone(let keep):
             info.expiry = keep
-            info.isTombstone = true
+            info.kind = .removal
             isDead = isDead || now.isAtOrAfter(keep)
         }
         if isDead {

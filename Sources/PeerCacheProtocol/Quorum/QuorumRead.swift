@@ -23,22 +23,30 @@ package struct QuorumRead: Sendable {
 
     /// A voter's response about the key.
     package struct Response: Hashable, Sendable {
+        package enum Entry: Hashable, Sendable {
+            case missing
+            /// The key was removed, or its value has expired.
+            case tombstone
+            /// The voter has a value, but the response did not include it.
+            case valueOmitted
+            /// The response included the value.
+            case value
+        }
+
         /// The entry's stamp, or the bucket's eviction watermark if the voter has no entry.
         package var latestKnownStamp: Stamp
-        package var hasEntry: Bool
-        package var isTombstone: Bool
-        /// Whether the response included the value.
-        package var hasValue: Bool
+        package var entry: Entry
         /// The entry's ``SourceVersion``, or zero if the cache has no source versions.
         package var version: UInt64
 
-        package init(latestKnownStamp: Stamp, hasEntry: Bool, isTombstone: Bool = false, hasValue: Bool = false, version: UInt64 = 0) {
+        package init(latestKnownStamp: Stamp, entry: Entry, version: UInt64 = 0) {
             self.latestKnownStamp = latestKnownStamp
-            self.hasEntry = hasEntry
-            self.isTombstone = isTombstone
-            self.hasValue = hasValue
+            self.entry = entry
             self.version = version
         }
+
+        package var hasEntry: Bool { entry != .missing }
+        package var isTombstone: Bool { entry == .tombstone }
 
         /// Compares two entries by source version, and then by stamp.
         func isOlder(than other: Response) -> Bool {
@@ -139,7 +147,7 @@ package struct QuorumRead: Sendable {
         guard voters.indices.contains(voter) else { return }
         guard case .sent(let version) = writes[voter] else { return }
         writes[voter] = .none
-        let written = Response(latestKnownStamp: stamp, hasEntry: true, version: version)
+        let written = Response(latestKnownStamp: stamp, entry: .valueOmitted, version: version)
         if case .answered(let response) = voters[voter], response.isNotOlder(than: written) {
             return
         }
@@ -173,7 +181,7 @@ package struct QuorumRead: Sendable {
         }
 
         let source = responses.first { candidate in
-            let isComplete = candidate.response.hasValue || candidate.response.isTombstone
+            let isComplete = candidate.response.entry == .value || candidate.response.isTombstone
             return isComplete && candidate.response.isSame(as: newest)
         }
         guard let source else { return fetchValue(of: newest, responses) }

@@ -28,7 +28,7 @@ struct OptimisticRead {
             stamp: Stamp(clock: clock, origin: origin),
             expiry: state.expires ? expiry : nil,
             valueBytes: Int(valueBytes),
-            isTombstone: state.isTombstone
+            kind: state.isTombstone ? .removal : .value
         )
     }
 }

@@ -205,6 +205,13 @@ struct EntryRef {
     var id: KeyID { KeyID(hash: StoredHash.widened(hash), cache: CacheIndex(cache)) }
     var slot: Int { StoredHash.slot(at: UInt64(hash)) }
 
+    private var kind: EntryInfo.Kind {
+        if isAbsence {
+            return .absence
+        }
+        return state.isTombstone ? .removal : .value
+    }
+
     var info: EntryInfo {
         let tagCount = tagCount
         let tagBytes = Int(tagCount) &* ValueTags.tagBytes
@@ -212,8 +219,7 @@ struct EntryRef {
             stamp: stamp,
             expiry: state.expires ? expiry : nil,
             valueBytes: Int(contentBytes) &- tagBytes,
-            isTombstone: state.isTombstone || isAbsence,
-            isAbsence: isAbsence,
+            kind: kind,
             tagCount: tagCount
         )
     }

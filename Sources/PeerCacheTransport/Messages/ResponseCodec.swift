@@ -26,8 +26,7 @@ extension Response {
             let isTombstone = wire.status == .removed
             let vote = QuorumRead.Response(
                 latestKnownStamp: wire.stamp,
-                hasEntry: true,
-                isTombstone: isTombstone,
+                entry: isTombstone ? .tombstone : .valueOmitted,
                 version: wire.sourceVersion
             )
             self = .vote(vote)
@@ -93,7 +92,7 @@ extension Response {
             let cause = RemovalCause.allCases.first { $0.name == causeName }
             return .inspected(.missing(wire.miss, removedAgo: wire.timeSinceRemoval, removal: wire.stamp, cause: cause))
         case .quorumRead:
-            return .vote(QuorumRead.Response(latestKnownStamp: wire.stamp, hasEntry: false))
+            return .vote(QuorumRead.Response(latestKnownStamp: wire.stamp, entry: .missing))
         default:
             return .absent(known: wire.stamp, miss: wire.miss, ttl: wire.ttl)
         }

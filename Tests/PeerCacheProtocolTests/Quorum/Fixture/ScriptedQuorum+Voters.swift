@@ -124,14 +124,14 @@ extension ScriptedQuorum {
             send(.queryResponse(attempt, nil, value: nil), from: peer, to: attempt.caller)
             return
         }
-        var response = QuorumRead.Response(latestKnownStamp: latestKnownStamp(peer), hasEntry: false)
+        var response = QuorumRead.Response(latestKnownStamp: latestKnownStamp(peer), entry: .missing)
         let isTombstone = key.bytes.withUnsafeBytes { peers[peer].store.entryInfo(key.id, $0.bytes)?.isTombstone == true }
         let value = storedValue(peer)
         // An expired entry counts as evicted.
-        if isTombstone || value != nil {
-            response.hasEntry = true
-            response.isTombstone = isTombstone
-            response.hasValue = wantsValue && !isTombstone
+        if isTombstone {
+            response.entry = .tombstone
+        } else if value != nil {
+            response.entry = wantsValue ? .value : .valueOmitted
         }
         checkLatestKnownStamp(peer)
         send(.queryResponse(attempt, response, value: wantsValue ? value : nil), from: peer, to: attempt.caller)
