@@ -26,6 +26,13 @@ struct AtomicCommand: Sendable {
 }
 
 extension AtomicCommand {
+    enum TransferOutcome {
+        case transferred
+        case sourceMissing
+        /// The target is the source itself, or it exists and must not be replaced.
+        case targetTaken
+    }
+
     init(_ plan: KeyPlan, database: Int) {
         self.init(
             keys: plan.steps.map { DatabaseKey($0.key, in: database) },
@@ -38,13 +45,12 @@ extension AtomicCommand {
     }
 
     /// Returns a command that copies or moves a value along with its expiry, for `COPY`, `RENAME` and `RENAMENX`.
-    /// - Parameter reply: Builds the reply, given whether the source key exists and whether its value was transferred.
     static func transfer(
         from source: DatabaseKey,
         to target: DatabaseKey,
         replaces: Bool,
         removesSource: Bool,
-        reply: @escaping @Sendable (_ exists: Bool, _ isTransferred: Bool) -> Reply
+        reply: @escaping @Sendable (TransferOutcome) -> Reply
     ) -> AtomicCommand {
         AtomicCommand(
             keys: [source, target],
@@ -54,16 +60,15 @@ extension AtomicCommand {
                 }
                 let state = try space.update(source) { $0 }
                 let isTargetTaken = try space.update(target) { $0.exists && !replaces }
-                guard state.exists, source != target, !isTargetTaken else {
-                    return reply(state.exists, false)
-                }
+                guard state.exists else { return reply(.sourceMissing) }
+                guard source != target, !isTargetTaken else { return reply(.targetTaken) }
                 if let error = try space.update(target, { $0.copy(from: state) }) {
                     return .error(error.text)
                 }
                 if removesSource {
                     try space.update(source) { $0.remove() }
                 }
-                return reply(true, true)
+                return reply(.transferred)
             }
         )
     }

@@ -80,9 +80,9 @@ extension Command {
         let source = DatabaseKey(arguments.array(1), in: session.database)
         let target = DatabaseKey(arguments.array(2), in: session.database)
         let replaces = !arguments.has("RENAMENX", at: 0)
-        let command = AtomicCommand.transfer(from: source, to: target, replaces: replaces, removesSource: true) { exists, isMoved in
-            guard exists else { return .error("ERR no such key") }
-            return replaces ? .ok : .bool(isMoved)
+        let command = AtomicCommand.transfer(from: source, to: target, replaces: replaces, removesSource: true) { outcome in
+            guard outcome != .sourceMissing else { return .error("ERR no such key") }
+            return replaces ? .ok : .bool(outcome == .transferred)
         }
         return .atomic(command)
     }
@@ -109,7 +109,7 @@ extension Command {
         guard source != target else {
             throw CommandError("ERR source and destination objects are the same")
         }
-        return .atomic(.transfer(from: source, to: target, replaces: replaces, removesSource: false) { _, isCopied in .bool(isCopied) })
+        return .atomic(.transfer(from: source, to: target, replaces: replaces, removesSource: false) { .bool($0 == .transferred) })
     }
 
     // MARK: Inspecting values

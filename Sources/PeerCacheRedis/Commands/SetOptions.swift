@@ -5,11 +5,16 @@ struct SetOptions: Sendable {
         case ifPresent
     }
 
+    private enum Lifetime: Equatable, Sendable {
+        case unspecified
+        case kept
+        case explicit(Duration)
+    }
+
     /// The first option follows the command's name, the key and the value.
     private static let firstOptionIndex = 3
 
-    private(set) var ttl: Duration?
-    private(set) var keepsTTL = false
+    private var lifetime = Lifetime.unspecified
     private(set) var condition: Condition?
     private(set) var returnsOldValue = false
 
@@ -23,15 +28,22 @@ struct SetOptions: Sendable {
             } else if arguments.has("GET", at: index) {
                 returnsOldValue = true
             } else if arguments.has("KEEPTTL", at: index), ttl == nil {
-                keepsTTL = true
+                lifetime = .kept
             } else {
-                guard ttl == nil, !keepsTTL else { throw .syntax }
+                guard lifetime == .unspecified else { throw .syntax }
                 guard let parsedTTL = try Expiry.option(arguments, &index, "set") else { throw .syntax }
-                ttl = parsedTTL
+                lifetime = .explicit(parsedTTL)
             }
             index += 1
         }
     }
+
+    var ttl: Duration? {
+        guard case .explicit(let ttl) = lifetime else { return nil }
+        return ttl
+    }
+
+    var keepsTTL: Bool { lifetime == .kept }
 
     /// Whether the command does not depend on the key's current state.
     var isPlainWrite: Bool { condition == nil && !keepsTTL && !returnsOldValue }

@@ -8,6 +8,21 @@ final class RedisHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
+    private enum Phase {
+        case open
+        /// No further commands start. The connection closes once the commands in flight have been answered.
+        case draining
+        case closed
+    }
+
+    /// The state of the loop in `processPending`.
+    private enum Processing {
+        case idle
+        case inPass
+        /// The loop is running, and must make another pass before it ends.
+        case needsPass
+    }
+
     /// No new command starts while the client's commands in flight total this many bytes.
     private static let inFlightBytesMax = 1 << 20
     /// No new command starts while the client's queued replies total this many bytes.
@@ -44,12 +59,8 @@ final class RedisHandler: ChannelInboundHandler {
     private var window = CommandWindow()
     private var isWritable = true
     private var isReading = true
-    /// Whether the connection is shutting down, in which case no further commands start.
-    private var isDraining = false
-    private var isClosed = false
-    /// Whether `processPending` is running. A recursive call only sets `needsAnotherPass`.
-    private var isProcessing = false
-    private var needsAnotherPass = false
+    private var phase = Phase.open
+    private var processing = Processing.idle
     /// The timer that closes the connection after `writeTimeout` or `closeTimeout`. Only one of the two runs at a time.
     private var closeTimer: Scheduled<Void>?
 
@@ -64,7 +75,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        if isDraining {
+        if phase != .open {
             return
         }
         if input.readableBytes == 0 {
@@ -113,8 +124,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         // Let the commands in flight finish. The client may still want them to run, and may simply not need the replies.
-        isDraining = true
-        isClosed = true
+        phase = .closed
         blocked = nil
         closeTimer?.cancel()
         input = ByteBuffer()
@@ -144,32 +154,32 @@ final class RedisHandler: ChannelInboundHandler {
     /// Starts as many commands as the limits allow and sends the replies that are ready.
     private func processPending(_ context: ChannelHandlerContext) {
         // A write can change the channel's writability, which calls this method recursively. The outer call then loops once more.
-        needsAnotherPass = true
-        guard !isProcessing else { return }
-        isProcessing = true
-        while needsAnotherPass {
-            needsAnotherPass = false
+        let isRecursive = processing != .idle
+        processing = .needsPass
+        guard !isRecursive else { return }
+        while processing == .needsPass {
+            processing = .inPass
             // Flushing completed replies makes room for more commands.
             flush(context)
             let needsInput = parseAndDispatch(context)
             startBatches(context)
             flush(context)
             // If commands are still buffered, run another iteration, because no other event would start them.
-            if !needsInput, !isDraining, canStartCommand {
-                needsAnotherPass = true
+            if !needsInput, phase == .open, canStartCommand {
+                processing = .needsPass
             }
         }
-        isProcessing = false
+        processing = .idle
         // Drop the reference to the buffer so that the channel can reuse its memory for the next read.
         if input.readableBytes == 0 {
             input = ByteBuffer()
         }
-        setAutoRead(context, isDraining || canStartCommand)
+        setAutoRead(context, phase != .open || canStartCommand)
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
     private func parseAndDispatch(_ context: ChannelHandlerContext) -> Bool {
-        while !isDraining, canStartCommand {
+        while phase == .open, canStartCommand {
             do throws(ProtocolError) {
                 guard try parser.next(&input) else {
                     try countInput()
@@ -329,7 +339,7 @@ final class RedisHandler: ChannelInboundHandler {
             loop.execute {
                 let (handler, context) = bound.value
                 handler.finish(numbers, with: replies, byteCount: byteCount, context)
-                if !handler.isClosed {
+                if handler.phase != .closed {
                     handler.processPending(context)
                 }
             }
@@ -357,7 +367,7 @@ final class RedisHandler: ChannelInboundHandler {
             queue.finish(number, reply)
         }
 
-        guard !isClosed, let (work, access) = blocked, queue.mayStart(access) else { return }
+        guard phase != .closed, let (work, access) = blocked, queue.mayStart(access) else { return }
         blocked = nil
         perform(work, context)
     }
@@ -373,7 +383,7 @@ final class RedisHandler: ChannelInboundHandler {
         }
         send(context)
         let isIdle = queue.isEmpty && blocked == nil
-        if isDraining, isIdle, !isClosed {
+        if phase == .draining, isIdle {
             close(context)
         }
     }
@@ -391,13 +401,13 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// Stops accepting commands, and closes the connection once the commands in flight have been answered.
     private func startDraining(_ context: ChannelHandlerContext) {
-        guard !isDraining else { return }
-        isDraining = true
+        guard phase == .open else { return }
+        phase = .draining
         flush(context)
     }
 
     private func close(_ context: ChannelHandlerContext) {
-        isClosed = true
+        phase = .closed
         let channel = context.channel
         closeTimer?.cancel()
         closeTimer = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }

@@ -13,6 +13,13 @@ struct KeyState {
         case persistent
     }
 
+    private enum Modification {
+        case unchanged
+        case changed
+        /// A plain `SET` has replaced the value. Later changes keep this state.
+        case overwritten
+    }
+
     private struct StoredLifetime {
         let ttl: Duration?
         let isDefault: Bool
@@ -25,9 +32,7 @@ struct KeyState {
     /// The stamp of the write that produced the original value, or nil if the key had no value.
     let stamp: Stamp?
     let limits: ServerLimits
-    /// Whether a plain `SET` has replaced the value.
-    private(set) var isOverwritten = false
-    private var isChanged = false
+    private var modification = Modification.unchanged
     private var lifetime: Lifetime
 
     init(_ stored: StoredValue?, _ limits: ServerLimits = .init()) {
@@ -42,6 +47,7 @@ struct KeyState {
     }
 
     var exists: Bool { value != nil }
+    var isOverwritten: Bool { modification == .overwritten }
 
     /// The remaining TTL, or nil if the key has none.
     var ttl: Duration? {
@@ -77,7 +83,7 @@ struct KeyState {
 
     /// The write that makes the cache match this state.
     var change: KeyChange {
-        guard isChanged else { return .keep }
+        guard modification != .unchanged else { return .keep }
         guard let value else { return .remove }
         switch lifetime {
         case .unchanged:
@@ -106,19 +112,19 @@ struct KeyState {
         }
         self.value = value
         lifetime = .replaced(ttl.map { min($0, Self.ttlMax) })
-        isChanged = true
+        markChanged()
     }
 
     /// Like ``store(_:ttl:)``, but for a plain `SET`.
     mutating func overwrite(with value: ByteBuffer, ttl: Duration?) {
         store(value, ttl: ttl)
-        isOverwritten = true
+        modification = .overwritten
     }
 
     /// Replaces the value and keeps the expiry.
     mutating func replace(_ value: ByteBuffer) {
         self.value = value
-        isChanged = true
+        markChanged()
     }
 
     /// Like ``replace(_:)``, but for a collection. An oversized list, set or sorted set throws an error and keeps its old elements.
@@ -127,6 +133,12 @@ struct KeyState {
             throw tooLong(value.readableBytes)
         }
         replace(value)
+    }
+
+    private mutating func markChanged() {
+        if modification == .unchanged {
+            modification = .changed
+        }
     }
 
     private func tooLong(_ count: Int) -> CommandError {
@@ -143,7 +155,7 @@ struct KeyState {
     mutating func persist() {
         guard exists, !isPersistent else { return }
         lifetime = .persistent
-        isChanged = true
+        markChanged()
     }
 
     /// Copies the value and expiry of another key. Returns an error and changes nothing if the value is too large for this key's owner.
@@ -162,13 +174,13 @@ struct KeyState {
     mutating func remove() {
         value = nil
         lifetime = .replaced(nil)
-        isChanged = true
+        markChanged()
     }
 
     /// If the new value is too large, removes the key and throws. Without the removal, a client that ignores the error would keep reading
     /// the old value.
     mutating func checkLength() throws(CommandError) {
-        guard isChanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
+        guard modification != .unchanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
         remove()
         throw tooLong(count)
     }
