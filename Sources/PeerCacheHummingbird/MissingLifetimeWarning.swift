@@ -9,7 +9,8 @@ final class MissingLifetimeWarning: Sendable {
     private let isLogged = Atomic(false)
 
     func logOnce(cache name: String, to logger: Logger) {
-        guard !isLogged.exchange(true, ordering: .relaxed) else { return }
+        let wasLogged = isLogged.exchange(true, ordering: .relaxed)
+        guard !wasLogged else { return }
         logger.warning(
             "Response is not cached because it has no lifetime; give the ResponseCache a `ttl`, or set `max-age` in Cache-Control",
             metadata: [LogKey.cache.rawValue: "\(name)"]

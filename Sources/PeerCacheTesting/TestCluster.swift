@@ -63,6 +63,8 @@ public func withTestCluster<Result: Sendable>(
 /// A call that changes the membership waits for the cluster to settle, as ``settle()`` does. This usually takes less than a second. It
 /// takes a few seconds if the peers have to detect an unresponsive member.
 public final class TestCluster: Sendable {
+    private static let pollInterval = Duration.milliseconds(2)
+
     struct State {
         var members: [TestMember] = []
         /// The IDs of the peers that were stopped or killed.
@@ -207,7 +209,7 @@ public final class TestCluster: Sendable {
             if let runtime = CurrentRuntime.simulated {
                 try await runtime.waitForProgress()
             } else {
-                try await ClusterClock.sleep(for: .milliseconds(2))
+                try await ClusterClock.sleep(for: Self.pollInterval)
             }
         }
     }

@@ -6,6 +6,7 @@ extension Tier {
     private static let pendingChangesMax = 512
     /// A resend also covers this much time before the outage or takeover, for the writes that were in flight.
     private static let inFlightMargin = TimeSpan.seconds(10)
+    private static let takeoverPollInterval = Duration.milliseconds(20)
 
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
@@ -73,12 +74,20 @@ extension Tier {
             // Wait until any takeover of the slot is complete, because the slot may still receive newer entries.
             while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {
                 guard cluster.routing.placement.owner(of: slot) == cluster.me else { return false }
-                guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return false }
+                do {
+                    try await ClusterClock.sleep(for: Self.takeoverPollInterval)
+                } catch {
+                    return false
+                }
             }
             enqueueEntries(slot, since: .distantPast)
             while pendingCount > Self.pendingChangesMax {
                 flush()
-                guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
+                do {
+                    try await ClusterClock.sleep(for: Self.outboxPollInterval)
+                } catch {
+                    return false
+                }
                 // The remaining slots are resent when the store is back.
                 guard state.withLock({ $0.link.isUp && $0.datasetID == datasetID }) else { return false }
             }

@@ -61,6 +61,7 @@ package final class Tier: Plugin {
     private static let bytesPerSecondMin = 10_000_000
     /// How long a stopping peer waits for its changes to be written.
     private static let drainTimeout = TimeSpan.seconds(1)
+    static let outboxPollInterval = Duration.milliseconds(5)
 
     package let cluster: Cluster
     package let caches: CacheRegistry
@@ -301,7 +302,11 @@ package final class Tier: Plugin {
     package func drain() async {
         let deadline = ClusterClock.monotonicNow + Self.drainTimeout
         while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNow < deadline {
-            guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
+            do {
+                try await ClusterClock.sleep(for: Self.outboxPollInterval)
+            } catch {
+                return
+            }
         }
     }
 

@@ -1,6 +1,9 @@
 internal import PeerCacheEngine
 
 extension CachePeer {
+    /// The wait before the second comparison. A value that contains the time in seconds has changed again by then.
+    private static let recheckDelay = Duration.seconds(1)
+
     /// A cached entry that differed from the data source when it was first compared.
     private struct SuspectEntry {
         /// The cache whose loader has read the data source.
@@ -41,8 +44,7 @@ extension CachePeer {
     /// Compares the entries with the data source again, and returns sorted descriptions of those that are stale.
     private static func describeStaleEntries(among suspects: [SuspectEntry]) async throws -> [String] {
         guard !suspects.isEmpty else { return [] }
-        // Wait until a value that contains the time in seconds has changed again.
-        try await ClusterClock.sleep(for: .seconds(1))
+        try await ClusterClock.sleep(for: recheckDelay)
 
         var stale: [String] = []
         for suspect in suspects {

@@ -33,7 +33,8 @@ final class AuditSampler: Sendable {
         for _ in 0..<Self.keysMax where hashes.count < count {
             let word = recentReads.base[cursor].exchange(0, ordering: .relaxed)
             let hash = UInt32(truncatingIfNeeded: word)
-            if word != 0, seen.insert(hash).inserted {
+            if word != 0, !seen.contains(hash) {
+                seen.insert(hash)
                 hashes.append(hash)
             }
             cursor = (cursor + 1) % Self.keysMax

@@ -26,8 +26,11 @@ package final class DecodedSize: Sendable {
     /// Returns the number of bytes to charge for a value.
     package func charge<Value>(for value: Value, encodedBytes: Int) -> Int {
         // Load before exchanging, so that most calls do not write to the shared flag.
-        if isSampleDue.load(ordering: .relaxed), isSampleDue.exchange(false, ordering: .relaxed) {
-            sample(value, encodedBytes: encodedBytes)
+        if isSampleDue.load(ordering: .relaxed) {
+            let wasDue = isSampleDue.exchange(false, ordering: .relaxed)
+            if wasDue {
+                sample(value, encodedBytes: encodedBytes)
+            }
         }
         let currentFactor = Double(bitPattern: factor.load(ordering: .relaxed))
         return Int(Double(encodedBytes) * currentFactor)

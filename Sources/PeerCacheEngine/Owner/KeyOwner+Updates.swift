@@ -65,7 +65,11 @@ extension KeyOwner {
     /// Waits until the ownership lease is renewed. Refusing the write would release the key's lock in the middle of a transaction.
     package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: MonotonicTime = .distantFuture) async {
         while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNow < deadline {
-            guard (try? await ClusterClock.sleep(for: Self.renewalPollInterval)) != nil else { return }
+            do {
+                try await ClusterClock.sleep(for: Self.renewalPollInterval)
+            } catch {
+                return
+            }
         }
     }
 }

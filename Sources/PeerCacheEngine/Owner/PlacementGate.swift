@@ -19,6 +19,7 @@ package final class PlacementGate: Sendable {
     }
 
     private static let checkInterval = TimeSpan.milliseconds(100)
+    private static let pollInterval = Duration.milliseconds(1)
 
     private struct State {
         var isClosed = false
@@ -78,7 +79,7 @@ package final class PlacementGate: Sendable {
                 progress = expireIdleLocks(in: queues, after: timeouts.idle, progress, now: now)
                 nextCheck = ClusterClock.monotonicNow + Self.checkInterval
             }
-            try? await ClusterClock.sleep(for: .milliseconds(1))
+            try? await ClusterClock.sleep(for: Self.pollInterval)
         }
     }
 

@@ -54,7 +54,8 @@ package final class ReplicationTracker: Sendable {
     package func tick() {
         // Set the flag before reading the round. Otherwise, the previous check could end the round just after it was read. The result of
         // this check would then be counted for the wrong round.
-        guard !isChecking.exchange(true, ordering: .acquiringAndReleasing) else { return }
+        let wasChecking = isChecking.exchange(true, ordering: .acquiringAndReleasing)
+        guard !wasChecking else { return }
         let sentInRound = progress.withLock { progress in
             // The clock is read under the lock, so every write that begins later gets a higher stamp.
             progress.beginRound(clock: cluster.clock.nextReading(above: .zero))

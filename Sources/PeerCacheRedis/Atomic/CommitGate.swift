@@ -4,6 +4,7 @@ internal import PeerCacheTransport
 /// Counts the atomic commands that are writing their keys. The port waits for them on shutdown, so that none is left partially applied.
 final class CommitGate: Sendable {
     private static let waitMax = TimeSpan.seconds(10)
+    private static let pollInterval = Duration.milliseconds(5)
 
     private struct State {
         var count = 0
@@ -30,7 +31,7 @@ final class CommitGate: Sendable {
         state.withLock { $0.isClosed = true }
         let deadline = ClusterClock.monotonicNow + Self.waitMax
         while state.withLock({ $0.count > 0 }), ClusterClock.monotonicNow < deadline, !Task.isCancelled {
-            try? await ClusterClock.sleep(for: .milliseconds(5))
+            try? await ClusterClock.sleep(for: Self.pollInterval)
         }
     }
 }

@@ -55,7 +55,6 @@ struct ChunkLayout {
             return SizeClass.bytes(firstClass)
         }
         // The first chunk is full, and so are all pieces but the last. Together they are as many as there are pieces.
-        let fullChunkCount = pieceCount
-        return fullChunkCount * SizeClass.chunkMax + SizeClass.bytes(lastClass)
+        return pieceCount * SizeClass.chunkMax + SizeClass.bytes(lastClass)
     }
 }
