@@ -6,11 +6,18 @@ package enum BootstrapStatus: Hashable, Sendable {
     case searching
     /// Discovery does not list this peer yet, so other newly started peers may be missing too.
     case unlisted
-    /// The search ended without any response from discovery, so other peers may exist.
+    /// Discovery has failed for longer than the search timeout, so other peers may exist.
     case undiscovered
     /// The handshake with one of the discovered addresses was rejected, either by this peer or by the remote side.
     case foreign(PeerAddress, ForeignReason)
 
-    /// Whether other peers are likely to be found within seconds.
-    package var isSearching: Bool { self == .searching || self == .unlisted }
+    /// Whether the search goes on, so that this peer must not serve any slot.
+    package var isSearching: Bool {
+        switch self {
+        case .searching, .unlisted, .undiscovered:
+            true
+        case .foreign:
+            false
+        }
+    }
 }
