@@ -149,9 +149,9 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// Waits until this peer has started and the cache can be used.
-    func prepare() async throws {
-        _ = try await PeerCacheError.converting { try await cache.preconditions.prepare() }
+    /// Waits until this peer has started, and returns the deadline that all steps of a call must share.
+    func prepareSteps() async throws -> MonotonicTime {
+        try await PeerCacheError.converting { try await cache.preconditions.prepareSteps() }
     }
 
     // MARK: Writing

@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheEngine
 
 /// Stores the sessions of a web framework, so that all instances share them (<doc:Adapters>).
 ///
@@ -69,11 +70,12 @@ public struct SessionStore: Sendable {
             try await remove(id)
             return
         }
-        let keys = try await prepareKeys(for: id)
-        let hasPlain = try await hasValue(keys.plain)
-        try await cache.set(keys.hashed, json, ttl: ttl)
-        if hasPlain {
-            try await cache.remove(keys.plain)
+        try await withKeys(for: id) { keys in
+            let hasPlain = try await hasValue(keys.plain)
+            try await cache.set(keys.hashed, json, ttl: ttl)
+            if hasPlain {
+                try await cache.remove(keys.plain)
+            }
         }
     }
 
@@ -81,9 +83,10 @@ public struct SessionStore: Sendable {
     /// - Returns: Whether the ID was unused.
     public func setIfAbsent(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws -> Bool {
         let json = try StoredJSON.encode(value)
-        let keys = try await prepareKeys(for: id)
-        guard try await !hasValue(keys.plain) else { return false }
-        return try await cache.setIfAbsent(keys.hashed, json, ttl: ttl)
+        return try await withKeys(for: id) { keys in
+            guard try await !hasValue(keys.plain) else { return false }
+            return try await cache.setIfAbsent(keys.hashed, json, ttl: ttl)
+        }
     }
 
     // MARK: Reading
@@ -96,8 +99,7 @@ public struct SessionStore: Sendable {
     /// Returns a session's undecoded data and its remaining time to live, or nil if the session is missing or has expired.
     public func entry(_ id: String) async throws -> StoredJSON? {
         guard StoredJSON.isValidKey(id) else { return nil }
-        let keys = try await prepareKeys(for: id)
-        guard let entry = try await find(keys) else { return nil }
+        guard let entry = try await withKeys(for: id, find) else { return nil }
         return StoredJSON(entry, in: cache)
     }
 
@@ -122,7 +124,7 @@ public struct SessionStore: Sendable {
         } else {
             change = .replace(json)
         }
-        return try await applyIfPresent(change, to: prepareKeys(for: id))
+        return try await withKeys(for: id) { keys in try await applyIfPresent(change, to: keys) }
     }
 
     /// Saves data like ``update(_:_:ttl:)``, but also stores it if the ID is unused. This is for frameworks that make the same call to
@@ -132,15 +134,16 @@ public struct SessionStore: Sendable {
     /// most ten minutes. An existing session keeps its expiry, and a new one gets the store's ``ttl``.
     public func writeBack(_ id: String, _ value: some Encodable) async throws {
         let json = try StoredJSON.encode(value)
-        let keys = try await prepareKeys(for: id)
-        if try await applyIfPresent(.replace(json), to: keys) {
-            return
-        }
-        // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
-        guard try await cache.get(keys.removalMarker) == nil else { return }
-        try await cache.change(keys.hashed) { entry in
-            let change: ByteCache.Change = entry == nil ? .store(json, ttl: nil) : .replace(json)
-            return (change, ())
+        try await withKeys(for: id) { keys in
+            if try await applyIfPresent(.replace(json), to: keys) {
+                return
+            }
+            // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
+            guard try await cache.get(keys.removalMarker) == nil else { return }
+            try await cache.change(keys.hashed) { entry in
+                let change: ByteCache.Change = entry == nil ? .store(json, ttl: nil) : .replace(json)
+                return (change, ())
+            }
         }
     }
 
@@ -152,10 +155,16 @@ public struct SessionStore: Sendable {
     /// counted, and the store logs one warning.
     public func remove(_ id: String) async throws {
         guard StoredJSON.isValidKey(id) else { return }
-        let keys = try await prepareKeys(for: id)
-        if let lifetime = await markerTTL(for: keys) {
+        try await withKeys(for: id, logOut)
+    }
+
+    private func logOut(_ keys: SessionKeys) async throws {
+        // The marker gets only half of the time, so that its owner cannot leave the logout without any.
+        let markerDeadline = ClusterClock.monotonicNow + cache.callTimeout / 2
+        let lifetime = await Deadline.limit(to: markerDeadline) { await markerTTL(for: keys) }
+        if let lifetime {
             do {
-                try await cache.set(keys.removalMarker, ByteBuffer(), ttl: lifetime)
+                try await Deadline.limit(to: markerDeadline) { try await storeMarker(keys, ttl: lifetime) }
             } catch {
                 // Do not delay the logout any further. It is repeated below, because `writeBack` can undo it until the marker is stored.
                 try await removeSession(keys)
@@ -175,9 +184,13 @@ public struct SessionStore: Sendable {
         }
     }
 
+    private func storeMarker(_ keys: SessionKeys, ttl: Duration) async throws {
+        try await cache.set(keys.removalMarker, ByteBuffer(), ttl: ttl)
+    }
+
     private func retryMarker(_ keys: SessionKeys, ttl: Duration) async {
         do {
-            try await cache.set(keys.removalMarker, ByteBuffer(), ttl: ttl)
+            try await storeMarker(keys, ttl: ttl)
         } catch {
             markerFailureLog.warn(of: error, in: cache)
         }
@@ -190,25 +203,27 @@ public struct SessionStore: Sendable {
 
     // MARK: Finding a session's key
 
-    /// Waits for the peer to start, so that an operation on several keys does not wait once for each key.
-    private func prepareKeys(for id: String) async throws -> SessionKeys {
-        try await cache.prepare()
-        return SessionKeys(id)
+    /// Runs the steps of a call under one deadline, which includes the wait for the peer to start.
+    private func withKeys<Result>(for id: String, _ steps: (SessionKeys) async throws -> Result) async throws -> Result {
+        let deadline = try await cache.prepareSteps()
+        let keys = SessionKeys(id)
+        return try await Deadline.limit(to: deadline) { try await steps(keys) }
     }
 
     private func find(_ keys: SessionKeys) async throws -> ByteCache.Entry? {
-        var unreachableError: PeerCacheError?
-        for key in keys.searchOrder {
+        var firstFailure: (key: [UInt8], error: PeerCacheError)?
+        // A key that was unreachable has used up its time, so it is not tried again.
+        for key in keys.searchOrder where key != firstFailure?.key {
             do {
                 if let entry = try await cache.get(key) {
                     return entry
                 }
             } catch let error as PeerCacheError where error.code == .peerUnreachable {
-                unreachableError = error
+                firstFailure = firstFailure ?? (key, error)
             }
         }
-        if let unreachableError {
-            throw unreachableError
+        if let firstFailure {
+            throw firstFailure.error
         }
         return nil
     }

@@ -29,7 +29,8 @@ extension CachePeer {
         }
         let outcomes = leases.claims
         do {
-            let token = try await acquireClaim(name, for: duration)
+            let deadline = try await PeerCacheError.converting { try await claimRecords.untyped.preconditions.prepareSteps() }
+            let token = try await Deadline.limit(to: deadline) { try await acquireClaim(name, for: duration) }
             outcomes.add(token == nil ? .refused : .granted)
             return token
         } catch {
@@ -37,6 +38,8 @@ extension CachePeer {
             throw error
         }
     }
+
+    private var claimRecords: Cache<String, LeaseRecord> { leaseCache("peercache.claims") }
 
     private func acquireClaim(_ name: String, for duration: Duration) async throws -> Int64? {
         let claimant = PeerRandom.number()
@@ -56,7 +59,7 @@ extension CachePeer {
     }
 
     private func storeClaim(_ name: String, for duration: Duration, as claimant: UInt64, willWrite: () -> Void) async throws -> Int64? {
-        try await leaseCache("peercache.claims").updateIdempotently(name, ttl: duration) { record -> LeaseChange<Int64?> in
+        try await claimRecords.updateIdempotently(name, ttl: duration) { record -> LeaseChange<Int64?> in
             try cluster.checkMayAcquireLeases()
             // Our own record means that an earlier attempt was stored but not acknowledged.
             guard record == nil || record?.claimant == claimant else {

@@ -62,6 +62,8 @@ extension Cache where Key == String, Value == LeaseRecord {
         var indeterminate: PeerCacheError?
         while true {
             attemptsLeft -= 1
+            // One attempt may follow the caller's deadline, because it usually finds out what became of the write.
+            let isLastAttempt = attemptsLeft == 0 || ClusterClock.monotonicNow >= Deadline.limit
             do {
                 return try await PeerCacheError.converting {
                     try await untyped.client.change(Array(name.utf8)) { found in
@@ -75,7 +77,7 @@ extension Cache where Key == String, Value == LeaseRecord {
                 }
             } catch let error as PeerCacheError {
                 // Any other error would wrongly promise that nothing was written by an earlier attempt.
-                guard error.code == .indeterminate, attemptsLeft > 0 else {
+                guard error.code == .indeterminate, !isLastAttempt else {
                     throw indeterminate ?? error
                 }
                 indeterminate = error

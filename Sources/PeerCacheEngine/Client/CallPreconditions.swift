@@ -39,6 +39,12 @@ package final class CallPreconditions: Sendable {
         return deadline
     }
 
+    /// Like ``prepare()``, for a call that consists of several operations. It always returns a deadline, which the operations must share.
+    package func prepareSteps() async throws -> MonotonicTime {
+        let deadlineAfterWait = try await prepare()
+        return min(deadlineAfterWait, cluster.makeDeadline().time)
+    }
+
     func checkSize(_ value: ByteBuffer) throws {
         guard value.readableBytes <= cluster.valueBytesMax else {
             throw EngineError(
