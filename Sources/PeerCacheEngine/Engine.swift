@@ -59,11 +59,25 @@ package final class Engine: Sendable {
             writeDuration: gossip.rejectionSpan,
             isolationTimeout: isolationTimeout
         )
-        replicator = Replicator(cluster: cluster, store: store, caches: caches, lease: lease, coherence: coherence, configuration: replica)
+        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memory.pendingRemovalBytes)
+        let invalidationLog = InvalidationLog(
+            cluster: cluster,
+            caches: caches,
+            pendingRemovals: pendingRemovals,
+            bytesMax: memory.invalidationLogBytes
+        )
+        replicator = Replicator(
+            cluster: cluster,
+            store: store,
+            caches: caches,
+            lease: lease,
+            coherence: coherence,
+            invalidationLog: invalidationLog,
+            configuration: replica
+        )
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
         nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
 
-        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memory.pendingRemovalBytes)
         let replication = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
             cluster: cluster,

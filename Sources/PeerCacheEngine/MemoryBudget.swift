@@ -6,6 +6,7 @@ package struct MemoryBudget: Sendable {
     private static let mebibyte = 1 << 20
     private static let nearEntryBytesMin = 128
     private static let nearEntriesMin = 16
+    private static let invalidationLogBytesMax = 2 * mebibyte
     private static let outboxBytesMin = mebibyte
     private static let outboxBytesMax = 16 * mebibyte
     /// This is enough for fifty callers with 10 kB values, including replication.
@@ -38,6 +39,7 @@ package struct MemoryBudget: Sendable {
 
     var pendingRemovalBytes: Int { totalBytes / 16 }
     var journalBytes: Int { totalBytes / 64 }
+    var invalidationLogBytes: Int { min(totalBytes / 64, Self.invalidationLogBytesMax) }
 
     /// The memory for each queue of changes that wait for the tier or for another region.
     package var outboxBytes: Int {

@@ -58,6 +58,7 @@ package final class Invalidator: Sendable {
         // No value can be stored under a key that is too long.
         guard cache.failure == nil, bytes.count <= WireLimits.keyBytesMax else { return }
         let key = cache.key(bytes)
+        replicator.invalidationLog.record(.key(OwnedKey(key, of: cache)))
         let placement = cluster.routing.digest
         do {
             guard startedAt < deadline else { throw CancellationError() }
@@ -80,6 +81,9 @@ package final class Invalidator: Sendable {
     /// Removes the values that have one of the tags, now or as soon as all members can be reached.
     package func invalidate(tags: [HashedTag], until deadline: MonotonicTime) async {
         guard cache.failure == nil, !tags.isEmpty else { return }
+        for tag in tags {
+            replicator.invalidationLog.record(.tag(tag, in: cache.index))
+        }
         _ = try? await preconditions.prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
         guard cluster.lifecycle.hasJoined else {
@@ -164,6 +168,7 @@ package final class Invalidator: Sendable {
     /// - Parameter deadline: When to stop waiting and queue the removal for retries.
     package func invalidateAll(until deadline: MonotonicTime) async {
         guard cache.failure == nil else { return }
+        replicator.invalidationLog.record(.cache(cache.index))
         _ = try? await preconditions.prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
         guard cluster.lifecycle.hasJoined else {

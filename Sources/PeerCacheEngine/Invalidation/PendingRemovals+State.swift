@@ -1,7 +1,7 @@
 /// The pending items, their retry queue and their memory accounting.
 extension PendingRemovals {
     /// The estimated bookkeeping bytes of a pending item, which count against the memory limit.
-    private static let bytesPerItem = 192
+    static let bytesPerItem = 192
     /// The bytes that a pending tag counts against the memory limit.
     static let bytesPerTag = 48
 

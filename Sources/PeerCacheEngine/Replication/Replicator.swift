@@ -39,6 +39,7 @@ package final class Replicator: Sendable {
     package let caches: CacheRegistry
     package let lease: LeaseKeeper
     package let coherence: NearCoherence
+    let invalidationLog: InvalidationLog
 
     init(
         cluster: Cluster,
@@ -46,6 +47,7 @@ package final class Replicator: Sendable {
         caches: CacheRegistry,
         lease: LeaseKeeper,
         coherence: NearCoherence,
+        invalidationLog: InvalidationLog,
         configuration: ReplicaConfiguration
     ) {
         self.cluster = cluster
@@ -53,6 +55,7 @@ package final class Replicator: Sendable {
         self.caches = caches
         self.lease = lease
         self.coherence = coherence
+        self.invalidationLog = invalidationLog
         state = Lock(State(machine: ReplicaMachine(configuration, me: cluster.me)))
         lease.onChange.withLock { onChange in
             onChange = { [weak self] in self?.wake() }
@@ -227,6 +230,8 @@ package final class Replicator: Sendable {
                     lostSlots.append(slot)
                 }
                 availabilities[slot] = availability.rawValue
+            case .repeatInvalidations(let separation):
+                invalidationLog.repeatInvalidations(since: separation)
             case .call, .synchronize:
                 break
             }
@@ -260,7 +265,7 @@ package final class Replicator: Sendable {
                 }
             case .synchronize(let other):
                 cluster.synchronize(with: other)
-            case .store, .publish:
+            case .store, .publish, .repeatInvalidations:
                 break
             }
         }

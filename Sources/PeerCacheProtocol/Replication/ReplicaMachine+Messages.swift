@@ -56,6 +56,8 @@ extension ReplicaMachine {
         case call(CallID, Request, to: PeerID)
         /// Exchange member lists with this peer.
         case synchronize(PeerID)
+        /// Repeat this process's invalidations, because this peer has met a group that has been separate since this time.
+        case repeatInvalidations(since: ClockReading)
     }
 
     /// A change to one slot of the store. It affects only the entries of primary-backup caches.

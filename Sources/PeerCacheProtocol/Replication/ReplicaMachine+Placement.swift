@@ -53,6 +53,7 @@ extension ReplicaMachine {
         // A member that started before this peer's group was founded may belong to an older group, whose copies win a merge. Stop serving
         // until that member has reported its copies. Otherwise this peer could serve values that the merge is about to replace.
         if joined.contains(where: startedBeforeOrigin) {
+            effects.append(.repeatInvalidations(since: origin))
             retakeOwnedSlots(&effects)
         } else {
             restartTakeover(&effects)

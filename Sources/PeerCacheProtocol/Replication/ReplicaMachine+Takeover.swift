@@ -105,6 +105,10 @@ extension ReplicaMachine {
         takeover?.pending[peer] = nil
         takeover?.reports[peer] = report
 
+        if origin != .zero, newMembers.contains(peer), let otherOrigin = report.earliestOrigin(otherThan: origin) {
+            effects.append(.repeatInvalidations(since: max(origin, otherOrigin)))
+        }
+
         if origin == .zero {
             origin = report.origin
         } else if report.origin != .zero, report.origin < origin {

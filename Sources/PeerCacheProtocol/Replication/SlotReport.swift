@@ -33,6 +33,12 @@ package struct SlotReport: Hashable, Sendable {
         return position == 0 ? nil : copies[position - 1]
     }
 
+    /// Returns the origin of another group that the peer belongs to, or from which it still has a copy.
+    func earliestOrigin(otherThan ownOrigin: ClockReading) -> ClockReading? {
+        let origins = [origin] + copies.map(\.origin)
+        return origins.filter { $0 != .zero && $0 != ownOrigin }.min()
+    }
+
     /// The latest clock reading in the report. The driver rejects the report if this reading is too far in the future.
     package var latestClock: ClockReading {
         copies.reduce(origin) { latest, copy in max(latest, copy.origin, copy.term) }

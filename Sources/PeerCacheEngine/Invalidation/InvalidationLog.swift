@@ -1,0 +1,95 @@
+/// Remembers this process's latest invalidations, and repeats them when it meets another group of peers (`protocol.md, "Merging groups"`).
+///
+/// A merge compares the stamps of two groups whose clocks were not synchronized. If the other group's clock is ahead, its value can win
+/// against an invalidation that was really made later. A repeated invalidation gets a stamp above both clocks.
+final class InvalidationLog: Sendable {
+    enum Target: Hashable, Sendable {
+        case key(OwnedKey)
+        case tag(HashedTag, in: CacheIndex)
+        case cache(CacheIndex)
+
+        fileprivate var cacheIndex: CacheIndex {
+            switch self {
+            case .key(let key):
+                key.cache
+            case .tag(_, let cache), .cache(let cache):
+                cache
+            }
+        }
+
+        /// The log counts as many bytes as ``PendingRemovals`` does, so that all of it fits into that queue.
+        fileprivate var byteCount: Int {
+            guard case .key(let key) = self else { return PendingRemovals.bytesPerItem }
+            return PendingRemovals.bytesPerItem + key.bytes.count
+        }
+    }
+
+    /// The time of each target's latest invalidation. When the current generation is full, it replaces the older one.
+    private struct State {
+        var current: [Target: MonotonicTime] = [:]
+        var older: [Target: MonotonicTime] = [:]
+        var currentBytes = 0
+
+        mutating func takeTargets(invalidatedSince start: MonotonicTime) -> [Target] {
+            let all = older.merging(current) { _, later in later }
+            let targets = all.filter { $0.value >= start }.map(\.key)  // The order does not matter.
+            for target in targets {
+                current[target] = nil
+                older[target] = nil
+            }
+            currentBytes = current.keys.reduce(0) { $0 + $1.byteCount }
+            return targets
+        }
+    }
+
+    private let state = Lock(State())
+    private let cluster: Cluster
+    private let caches: CacheRegistry
+    private let pendingRemovals: PendingRemovals
+    private let bytesPerGeneration: Int
+
+    init(cluster: Cluster, caches: CacheRegistry, pendingRemovals: PendingRemovals, bytesMax: Int) {
+        self.cluster = cluster
+        self.caches = caches
+        self.pendingRemovals = pendingRemovals
+        bytesPerGeneration = bytesMax / 2
+    }
+
+    func record(_ target: Target) {
+        let now = ClusterClock.monotonicNow
+        state.withLock { state in
+            let previousTime = state.current.updateValue(now, forKey: target)
+            guard previousTime == nil else { return }
+            state.currentBytes += target.byteCount
+            if state.currentBytes >= bytesPerGeneration {
+                state = State(older: state.current)
+            }
+        }
+    }
+
+    /// Queues the invalidations that the other group has not seen. Each is repeated only once, however many members that group has.
+    /// - Parameter separation: The time since which the groups have been separate, by the clock of either group.
+    func repeatInvalidations(since separation: ClockReading) {
+        let separatedFor = cluster.time - separation.earlier(by: ClusterTime.offsetMax).time
+        let start = ClusterClock.monotonicNow - min(separatedFor, ByteStore.tombstoneLifetime)
+        let targets = state.withLock { $0.takeTargets(invalidatedSince: start) }
+
+        // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
+        let affectedCaches = caches.all.filter { $0.sourceLoader.isReloadable && !$0.descriptor.isStrict }
+        let affectedIndices = Set(affectedCaches.map(\.index))
+        for target in targets where affectedIndices.contains(target.cacheIndex) {
+            enqueue(target)
+        }
+    }
+
+    private func enqueue(_ target: Target) {
+        switch target {
+        case .key(let key):
+            pendingRemovals.enqueue(.key(key))
+        case .tag(let tag, let cache):
+            caches.byIndex[cache]?.bulkRemover.queueRemoval(of: [tag])
+        case .cache(let cache):
+            pendingRemovals.enqueue(.cache(cache))
+        }
+    }
+}
