@@ -29,9 +29,10 @@ package enum CallRules {
             [.pause, .throttling, .storm].contains(fault.kind) && fault.victims.contains(call.instance) && fault.overlaps(call)
         }
         guard !processMayHaveStopped else { return false }
-        let stepLimit = call.operation.kind == .load ? loadDurationMax : Deployment.requestTimeout + deadlineOverrun
+        let overrun = deadlineOverrun * call.operation.keyCount
+        let limit = call.operation.kind == .load ? loadDurationMax : Deployment.requestTimeout + overrun
         let end = min(call.end, history.lifetimes[call.instance].endedAt)
-        return end - call.start > stepLimit * call.operation.stepsMax
+        return end - call.start > limit
     }
 
     private static func failsWithoutCause(_ call: Call, in history: History) -> Bool {

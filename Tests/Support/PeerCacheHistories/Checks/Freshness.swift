@@ -54,7 +54,7 @@ package struct Freshness: Sendable {
     package var recoveryTime = Duration.seconds(2)
     /// Whether the instance that made a change never reads an older version, as `invalidate` promises.
     package var writerSeesChange = false
-    /// Whether the instances' wall clocks always decide between a load and a change. Otherwise, they decide only when two groups merge.
+    /// Whether the instances' wall clocks decide between a load and a change.
     package var isOrderedByWallClocks = false
 
     package init(_ faultTolerance: FaultTolerance) {
@@ -74,7 +74,7 @@ package struct Freshness: Sendable {
         }
         guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
         let missed = changes.reversed().prefix { $0.version > seen }
-        guard let binding = missed.first(where: { binds($0.call, read, in: history) && !mayLoseToLoad($0, in: history) }) else {
+        guard let binding = missed.first(where: { binds($0.call, read, in: history) && !mayLoseToLoad($0) }) else {
             return nil
         }
         let result = version.map { "version \($0)" } ?? "nil"
@@ -99,13 +99,13 @@ package struct Freshness: Sendable {
         return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
     }
 
-    private func mayLoseToLoad(_ change: Change, in history: History) -> Bool {
-        change.followsLoadClosely && (isOrderedByWallClocks || history.ranInSeparateCluster(change.call))
+    private func mayLoseToLoad(_ change: Change) -> Bool {
+        change.followsLoadClosely && isOrderedByWallClocks
     }
 
     private func binds(_ change: Call, _ read: Call, in history: History) -> Bool {
         guard change.outcome == .succeeded, change.end < read.start else { return false }
-        if writerSeesChange, change.instance == read.instance, !history.ranInSeparateCluster(change) {
+        if writerSeesChange, change.instance == read.instance {
             return true
         }
         guard change.end + lag < read.start else { return false }

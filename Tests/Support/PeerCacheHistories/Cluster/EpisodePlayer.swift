@@ -216,8 +216,7 @@ struct EpisodePlayer {
     private func startWithoutDiscovery() async {
         let victim = deployment.startInstance(in: region, phase: .searching)
         addVictim(victim)
-        // Leave time for a lookup to succeed within the ten seconds that a peer searches.
-        await recorder.sleep(upTo: .seconds(8))
+        await recorder.sleep(for: drawOutage())
         victim.enter(.serving)
     }
 

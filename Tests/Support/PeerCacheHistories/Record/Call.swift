@@ -20,11 +20,11 @@ package struct Call: Sendable, CustomStringConvertible {
 
         package let name: String
         package let kind: Kind
-        /// The number of cache calls that the operation can make, one after another. Each has its own deadline.
-        package let stepsMax: Int
+        /// The number of keys that the operation uses, one after another. After the deadline, it still tries each remaining key.
+        package let keyCount: Int
 
-        package init(_ name: String, _ kind: Kind, stepsMax: Int = 1) {
-            self.stepsMax = stepsMax
+        package init(_ name: String, _ kind: Kind, keyCount: Int = 1) {
+            self.keyCount = keyCount
             self.name = name
             self.kind = kind
         }

@@ -25,7 +25,7 @@ package struct Episode: Sendable, CustomStringConvertible {
         case firewall
         /// An instance is cut off until it has resumed as a separate cluster.
         case longPartition
-        /// An instance starts while its discovery fails, and finds its cluster before its search ends.
+        /// An instance starts while its discovery fails, and finds its cluster once discovery recovers.
         case failingDiscovery
         /// An instance joins while it can reach only one member, so the others hear of it late. It is not a victim, because it stays a member.
         case partialJoin

@@ -26,11 +26,6 @@ package struct History: Sendable {
         call.start >= lifetimes[call.instance].readyAt && !episodes.contains { $0.kind.isFault && $0.overlaps(call) }
     }
 
-    /// Whether a call ran on an instance that formed a cluster of its own, so that the rules for merges apply to it.
-    package func ranInSeparateCluster(_ call: Call) -> Bool {
-        faults.contains { $0.kind.separatesVictim && $0.victims.contains(call.instance) && $0.overlaps(call) }
-    }
-
     /// Whether the manual allows a value with three replicas to be lost between two times.
     package func mayLoseData(from start: SimulatedTime, to end: SimulatedTime) -> Bool {
         faults.contains { fault in

@@ -19,7 +19,7 @@ final class Claims: Workload {
     private func claim(_ peer: CachePeer, on instance: Instance) async {
         let second = Int(recorder.now.sinceStart / .seconds(1))
         let key = recorder.oneIn(2) ? second : recorder.number(in: 0..<second + 1)
-        let call = recorder.beginCall(.init("claim", .write, stepsMax: 3), key: key, on: instance)
+        let call = recorder.beginCall(.init("claim", .write), key: key, on: instance)
         let isGranted = await recorder.run(call) { try await peer.claim("report-\(key)", for: .hours(1)) }
         if isGranted == true {
             grants.withLock { $0.append(call) }

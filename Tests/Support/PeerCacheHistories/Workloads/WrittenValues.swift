@@ -7,8 +7,8 @@ struct WrittenValues: Workload {
         let get: @Sendable (_ key: Int) async throws -> Int?
         let set: @Sendable (_ key: Int, _ version: Int) async throws -> Void
         let remove: @Sendable (_ key: Int) async throws -> Void
-        /// A session can be stored under two keys and has a removal marker, so each of its calls has several steps.
-        var stepsMax = (get: 1, set: 1, remove: 1)
+        /// A session can be stored under two keys, and its removal marker has a third.
+        var keyCount = (get: 1, set: 1, remove: 1)
     }
 
     /// These keys are written once and rarely read, so only replication and eviction decide whether they survive.
@@ -69,7 +69,7 @@ struct WrittenValues: Workload {
                 get: { try await sessions.get("session-\($0)") },
                 set: { try await sessions.set("session-\($0)", $1) },
                 remove: { try await sessions.remove("session-\($0)") },
-                stepsMax: (get: 3, set: 3, remove: 9)
+                keyCount: (get: 2, set: 2, remove: 3)
             )
         }
     }
@@ -97,7 +97,7 @@ struct WrittenValues: Workload {
         let key = keys.keyToChange()
         switch recorder.number(in: 0..<20) {
         case 0 where !hasWriter(key):
-            await values.change(key, .init("\(name).remove", .write, stepsMax: store.stepsMax.remove), isRemoval: true, on: instance) { _ in
+            await values.change(key, .init("\(name).remove", .write, keyCount: store.keyCount.remove), isRemoval: true, on: instance) { _ in
                 try await store.remove(key)
             }
         case 1...6 where !hasWriter(key):
@@ -117,11 +117,11 @@ struct WrittenValues: Workload {
     }
 
     private func get(_ key: Int, _ store: Store, on instance: Instance) async {
-        await values.read(key, .init("\(name).get", .read, stepsMax: store.stepsMax.get), on: instance) { try await store.get(key) }
+        await values.read(key, .init("\(name).get", .read, keyCount: store.keyCount.get), on: instance) { try await store.get(key) }
     }
 
     private func set(_ key: Int, _ store: Store, on instance: Instance) async {
-        await values.change(key, .init("\(name).set", .write, stepsMax: store.stepsMax.set), on: instance) { version in
+        await values.change(key, .init("\(name).set", .write, keyCount: store.keyCount.set), on: instance) { version in
             try await store.set(key, version)
         }
     }
@@ -131,7 +131,7 @@ struct WrittenValues: Workload {
         let history = recorder.history
         guard !history.mayLoseData(from: history.calls[0].start, to: recorder.now) else { return }
         let key = recorder.number(in: Self.idleKeys)
-        let call = recorder.beginCall(.init("\(name).set", .write, stepsMax: store.stepsMax.set), key: key, on: instance)
+        let call = recorder.beginCall(.init("\(name).set", .write, keyCount: store.keyCount.set), key: key, on: instance)
         await recorder.run(call) { try await store.set(key, Self.foreignVersion) }
     }
 
