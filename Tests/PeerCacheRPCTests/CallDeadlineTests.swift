@@ -258,6 +258,42 @@ import PeerCacheTestTraits
         }
     }
 
+    // MARK: Sessions
+
+    enum SessionCall: CaseIterable {
+        case get
+        case set
+        case setIfAbsent
+        case remove
+
+        func run(on sessions: SessionStore) async throws {
+            switch self {
+            case .get:
+                _ = try await sessions.entry("id")
+            case .set:
+                try await sessions.set("id", 1)
+            case .setIfAbsent:
+                _ = try await sessions.setIfAbsent("id", 1)
+            case .remove:
+                try await sessions.remove("id")
+            }
+        }
+    }
+
+    @Test(arguments: SessionCall.allCases) func stepsOfSessionCallShareOneDeadline(call: SessionCall) async throws {
+        let kinds: [RequestKind] = [.get, .readForUpdate, .set, .remove]
+        try await withScriptedOwner { request, connection, peer in
+            guard kinds.contains(request.kind) else { return false }
+            Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
+            return true
+        } _: { peer, _, owner in
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            try await expectError(.peerUnreachable) { try await call.run(on: sessions) }
+            let requestCount = kinds.reduce(0) { $0 + owner.count(of: $1) }
+            #expect(requestCount <= 6, "at most five round trips of 200 ms start within one second, and one more for a remaining key")
+        }
+    }
+
     // MARK: Transactions
 
     private static func respond(to id: UInt64, on connection: PeerConnection, with value: ByteBuffer) {

@@ -117,11 +117,29 @@ import Testing
             let name = try #require((0..<100).map { "\($0)" }.first { peers[0].owns(Array($0.utf8), of: "peercache.claims") })
             try await cluster.pause(peers[1])
             async let isGranted = peers[0].claim(name, for: .hours(1))
-            try await ClusterClock.sleep(for: .milliseconds(1500))
+            // The retry starts at the deadline, and gets 250 ms.
+            try await ClusterClock.sleep(for: .milliseconds(1150))
             try await cluster.resume(peers[1])
             #expect(try await isGranted)
             #expect(peers[0].engine.caches["peercache.claims"]?.statistics.errors.value(.indeterminate) == 1)
             #expect(try await !peers[1].claim(name, for: .hours(1)))
+        }
+    }
+
+    @Test func retriesOfAClaimShareOneDeadline() async throws {
+        let configure = { @Sendable (configuration: inout CachePeerConfiguration) in
+            configuration.failureDetection = .standard
+            configuration.requestTimeout = .seconds(1)
+        }
+        try await withTestCluster(2, configure: configure, prepare: { _ = $0.leaseCache("peercache.claims") }) { cluster in
+            let peers = cluster.peers
+            let name = try #require((0..<100).map { "\($0)" }.first { peers[0].owns(Array($0.utf8), of: "peercache.claims") })
+            try await cluster.pause(peers[1])
+            let startedAt = ClusterClock.monotonicNow
+            try await expectError(.indeterminate) { _ = try await peers[0].claim(name, for: .hours(1)) }
+            let simulatedDuration = ClusterClock.monotonicNow - startedAt
+            try await cluster.resume(peers[1])
+            #expect(simulatedDuration < .milliseconds(1500))
         }
     }
 

@@ -223,6 +223,7 @@ import PeerCacheTestTraits
     private func withStartingPeer(
         joining cluster: [CachePeer],
         discoveryFails: Bool,
+        clock: ClusterClock = ClusterClock(),
         prepare: (CachePeer) -> Void,
         _ body: (CachePeer, () async throws -> Void) async throws -> Void
     ) async throws {
@@ -231,7 +232,9 @@ import PeerCacheTestTraits
             configuration: testConfiguration {
                 $0.discovery = .custom(discovery)
                 $0.requestTimeout = .seconds(1)
-            }
+            },
+            me: .random(),
+            clock: clock
         )
         prepare(peer)
         try await withGracefulShutdown(peer) {
@@ -245,10 +248,11 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func searchingPeerRejectsUpdatesAndLogouts() async throws {
+    @Test(arguments: [Duration.zero, .seconds(60)]) func searchingPeerRejectsUpdatesAndLogouts(after outage: Duration) async throws {
         try await withCluster(of: 1) { peers in
             try await Self.sessions(peers[0]).setMany([1: 5, 2: 5])
             try await withStartingPeer(joining: peers, discoveryFails: true, prepare: { _ = Self.sessions($0) }) { starting, join in
+                try await ClusterClock.sleep(for: outage)
                 let sessions = Self.sessions(starting)
                 async let read = expectError(.peerUnreachable) { _ = try await sessions.get(1) }
                 async let update = expectError(.peerUnreachable) { _ = try await Self.increment(1, at: starting) }
@@ -288,6 +292,90 @@ import PeerCacheTestTraits
                     #expect(try await Set(cache.getMany(untouched).values) == ["old"])
                 }
             }
+        }
+    }
+
+    // MARK: Merges with different clocks
+
+    enum Invalidation: CaseIterable {
+        case keys
+        case tag
+        case all
+
+        func run(on cache: Cache<Int, String>) async {
+            switch self {
+            case .keys:
+                await cache.invalidate(JoinFaultTests.rowKeys)
+            case .tag:
+                await cache.invalidate(tagged: "changed")
+            case .all:
+                await cache.invalidateAll()
+            }
+        }
+    }
+
+    enum Side: CaseIterable {
+        case established
+        case younger
+    }
+
+    private static let rowKeys = Array(0..<30)
+
+    /// Runs `body` with two peers that have not met. The clock of the first one, which is on the given side, is five seconds behind.
+    private func withSeparatePeers(
+        slowSide: Side,
+        prepare: (CachePeer) -> Void,
+        _ body: @escaping (_ slow: CachePeer, _ fast: CachePeer, _ merge: () async throws -> Void) async throws -> Void
+    ) async throws {
+        try await withCluster(of: 1) { peers in
+            prepare(peers[0])
+            // The second peer must be the younger one by either clock.
+            try await ClusterClock.sleep(for: .seconds(20))
+            let skew = TimeSpan.seconds(5)
+            let clock = ClusterClock(wall: { slowSide == .younger ? ClusterClock.wallNow - skew : ClusterClock.wallNow + skew })
+            try await withStartingPeer(joining: peers, discoveryFails: false, clock: clock, prepare: prepare) { younger, merge in
+                switch slowSide {
+                case .established:
+                    try await body(peers[0], younger, merge)
+                case .younger:
+                    try await body(younger, peers[0], merge)
+                }
+            }
+        }
+    }
+
+    @Test(arguments: Invalidation.allCases, Side.allCases)
+    func invalidationFromSlowerClockSurvivesMerge(invalidation: Invalidation, slowSide: Side) async throws {
+        func rows(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+        }
+        try await withSeparatePeers(slowSide: slowSide, prepare: { _ = rows($0) }) { slow, fast, merge in
+            for key in Self.rowKeys {
+                try await rows(fast).set(key, "old", tags: ["changed"])
+            }
+            await invalidation.run(on: rows(slow))
+
+            try await merge()
+            #expect(try await Set(rows(slow).getMany(Self.rowKeys).values) == ["new"])
+            try await eventually("no invalidation is pending") { slow.engine.pendingRemovals.isIdle }
+            #expect(try await Set(rows(fast).getMany(Self.rowKeys).values) == ["new"])
+        }
+    }
+
+    @Test(arguments: Invalidation.allCases, Side.allCases)
+    func mergeKeepsCacheOnlyValuesThatFollowAnInvalidation(invalidation: Invalidation, slowSide: Side) async throws {
+        func carts(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+        }
+        try await withSeparatePeers(slowSide: slowSide, prepare: { _ = carts($0) }) { slow, fast, merge in
+            await invalidation.run(on: carts(slow))
+            for key in Self.rowKeys {
+                try await carts(slow).set(key, "written", tags: ["changed"])
+            }
+
+            try await merge()
+            try await eventually("no invalidation is pending") { slow.engine.pendingRemovals.isIdle }
+            #expect(try await carts(fast).getMany(Self.rowKeys).count == Self.rowKeys.count)
         }
     }
 }
