@@ -160,7 +160,8 @@ public struct SessionStore: Sendable {
 
     private func logOut(_ keys: SessionKeys) async throws {
         // The marker gets only half of the time, so that its owner cannot leave the logout without any.
-        let markerDeadline = ClusterClock.monotonicNow + cache.callTimeout / 2
+        let now = ClusterClock.monotonicNow
+        let markerDeadline = now + (Deadline.limit - now) / 2
         let lifetime = await Deadline.limit(to: markerDeadline) { await markerTTL(for: keys) }
         if let lifetime {
             do {
@@ -197,7 +198,13 @@ public struct SessionStore: Sendable {
     }
 
     private func removeSession(_ keys: SessionKeys) async throws {
-        try await cache.remove(keys.plain)
+        do {
+            try await cache.remove(keys.plain)
+        } catch let error as PeerCacheError where error.code == .peerUnreachable || error.code == .indeterminate {
+            // The session is almost always under the hashed key, whose owner may be reachable.
+            try await cache.remove(keys.hashed)
+            throw PeerCacheError(.indeterminate, "The session may still exist, because one of its keys was not removed.", underlying: error)
+        }
         try await cache.remove(keys.hashed)
     }
 

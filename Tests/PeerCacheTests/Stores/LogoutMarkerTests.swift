@@ -6,23 +6,22 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 
-/// Tests a logout whose marker cannot be written.
+/// Tests a logout whose marker or plain key cannot be written.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct LogoutMarkerTests {
-    /// Makes writes of a session's marker time out. Returns a function that allows them again.
-    private func blockMarker(of id: String, on peer: CachePeer) async throws -> @Sendable () -> Void {
+    /// Makes writes of a key time out. Returns a function that allows them again.
+    private func blockWrites(of key: [UInt8], on peer: CachePeer) async throws -> @Sendable () -> Void {
         let cache = try #require(peer.engine.caches["sessions"])
-        let marker = SessionKeys(id).removalMarker
         let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: true, deadline: MonotonicTime(nanoseconds: .max / 2))
-        let isLocked = await cache.owner.updateQueue.acquire(marker, lock)
+        let isLocked = await cache.owner.updateQueue.acquire(key, lock)
         try #require(isLocked)
-        return { cache.owner.updateQueue.release(marker, lock.token) }
+        return { cache.owner.updateQueue.release(key, lock.token) }
     }
 
     @Test func writeBackCannotUndoALogoutWhoseMarkerFailsOnce() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .seconds(1) }) { peers in
             let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
             let id = try await sessions.create("Ada")
-            let unblock = try await blockMarker(of: id, on: peers[0])
+            let unblock = try await blockWrites(of: SessionKeys(id).removalMarker, on: peers[0])
 
             async let logout: Void = sessions.remove(id)
             try await eventually("the session is removed") { try await sessions.entry(id) == nil }
@@ -43,13 +42,25 @@ import Testing
         try await withCluster(of: 1, configure: configure) { peers in
             let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
             let id = try await sessions.create("Ada")
-            let unblock = try await blockMarker(of: id, on: peers[0])
+            let unblock = try await blockWrites(of: SessionKeys(id).removalMarker, on: peers[0])
             defer { unblock() }
 
             try await sessions.remove(id)
             #expect(try await sessions.get(id, as: String.self) == nil)
             let warnings = log.lines.filter { $0.hasPrefix("warning Failed to store a logout marker") }
             #expect(warnings.count == 1)
+        }
+    }
+
+    @Test func logoutRemovesTheHashedKeyEvenIfThePlainKeyFails() async throws {
+        try await withCluster(of: 1, configure: { $0.requestTimeout = .seconds(1) }) { peers in
+            let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
+            let id = try await sessions.create("Ada")
+            let unblock = try await blockWrites(of: SessionKeys(id).plain, on: peers[0])
+
+            try await expectError(.indeterminate) { try await sessions.remove(id) }
+            unblock()
+            #expect(try await sessions.get(id, as: String.self) == nil)
         }
     }
 }
