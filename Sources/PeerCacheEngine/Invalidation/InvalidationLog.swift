@@ -73,23 +73,28 @@ final class InvalidationLog: Sendable {
         let separatedFor = cluster.time - separation.earlier(by: ClusterTime.offsetMax).time
         let start = ClusterClock.monotonicNow - min(separatedFor, ByteStore.tombstoneLifetime)
         let targets = state.withLock { $0.takeTargets(invalidatedSince: start) }
+        let targetsByCache = Dictionary(grouping: targets, by: \.cacheIndex)
 
         // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
-        let affectedCaches = caches.all.filter { $0.sourceLoader.isReloadable && !$0.descriptor.isStrict }
-        let affectedIndices = Set(affectedCaches.map(\.index))
-        for target in targets where affectedIndices.contains(target.cacheIndex) {
-            enqueue(target)
+        for cache in caches.all where cache.sourceLoader.isReloadable && !cache.descriptor.isStrict {
+            enqueue(targetsByCache[cache.index] ?? [], of: cache)
         }
     }
 
-    private func enqueue(_ target: Target) {
-        switch target {
-        case .key(let key):
-            pendingRemovals.enqueue(.key(key))
-        case .tag(let tag, let cache):
-            caches.byIndex[cache]?.bulkRemover.queueRemoval(of: [tag])
-        case .cache(let cache):
-            pendingRemovals.enqueue(.cache(cache))
+    private func enqueue(_ targets: [Target], of cache: UntypedCache) {
+        var tags: [HashedTag] = []
+        for target in targets {
+            switch target {
+            case .key(let key):
+                pendingRemovals.enqueue(.key(key))
+            case .tag(let tag, _):
+                tags.append(tag)
+            case .cache:
+                pendingRemovals.enqueue(.cache(cache.index))
+            }
+        }
+        if !tags.isEmpty {
+            cache.bulkRemover.queueRemoval(of: tags)
         }
     }
 }

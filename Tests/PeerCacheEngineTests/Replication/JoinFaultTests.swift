@@ -378,4 +378,21 @@ import PeerCacheTestTraits
             #expect(try await carts(fast).getMany(Self.rowKeys).count == Self.rowKeys.count)
         }
     }
+
+    @Test func deployRepeatsNoInvalidation() async throws {
+        @Sendable func rows(_ peer: CachePeer) -> Cache<Int, Int> {
+            peer.cache("rows", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) { _ in 0 }
+        }
+        try await withTestCluster(3, prepare: { _ = rows($0) }) { cluster in
+            let caller = cluster.peers[0]
+            let written = Self.entries(Self.rowKeys, 1)
+            await rows(caller).invalidateAll()
+            try await rows(caller).setMany(written)
+            for old in cluster.peers.dropFirst() {
+                try await cluster.join()
+                try await cluster.stop(old)
+            }
+            #expect(try await rows(caller).getMany(Self.rowKeys) == written)
+        }
+    }
 }
