@@ -23,6 +23,8 @@ package final class SimulatedProcess: Sendable {
         var condition = Condition.running
         /// A killed process keeps its jobs forever, because NIO traps if an unfulfilled promise is released.
         var jobs: [Lane: [TestRuntime.Work]] = [:]
+        /// Every task that becomes runnable before `end` is preempted.
+        var busyPeriod: (end: MonotonicTime, preemptionMax: Duration)?
     }
 
     /// The longest time for which a job normally waits for a thread.
@@ -63,6 +65,12 @@ package final class SimulatedProcess: Sendable {
         }
     }
 
+    /// Holds up each task that becomes runnable in the given period by a random time. The event loop and later tasks overtake it.
+    package func preemptTasks(during period: Duration, upTo limit: Duration) {
+        let end = monotonicNow + TimeSpan(period)
+        state.withLock { $0.busyPeriod = (end, limit) }
+    }
+
     /// Ends the process without running any more of its code, as SIGKILL does. The operating system closes its sockets.
     package func kill() {
         state.withLock { $0.condition = .killed }
@@ -82,12 +90,21 @@ package final class SimulatedProcess: Sendable {
     }
 
     func submitTask(_ work: @escaping TestRuntime.Work) {
-        guard runtime.draw({ $0.below(Self.tasksPerPreemption) }) == 0 else {
+        guard let limit = drawPreemptionLimit() else {
             submit(to: .tasks, work)
             return
         }
-        let delay = runtime.draw { $0.duration(upTo: Self.preemptionMax) }
+        let delay = runtime.draw { $0.duration(upTo: limit) }
         runtime.schedule(after: delay) { self.submit(to: .tasks, work) }
+    }
+
+    /// Returns the longest delay of the next task, or nil if it is not preempted.
+    private func drawPreemptionLimit() -> Duration? {
+        if let period = state.withLock({ $0.busyPeriod }), monotonicNow < period.end {
+            return period.preemptionMax
+        }
+        let isPreempted = runtime.draw { $0.below(Self.tasksPerPreemption) } == 0
+        return isPreempted ? Self.preemptionMax : nil
     }
 
     private func scheduleNextJob() {
