@@ -75,7 +75,8 @@ struct EpisodePlayer {
         case .loneStart:
             try await startAlone()
         case .regionOutage:
-            await cutOff(instances, .dropping, for: drawOutage())
+            // Dropped packets still arrive after the outage. Rejected requests are lost unless their sender repeats them.
+            await cutOff(instances, recorder.oneIn(2) ? .dropping : .rejecting, for: drawOutage())
         case .storm:
             await storm()
         }
