@@ -9,6 +9,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
         case writtenValues
         case sessions
         case strictValues
+        case strictEviction
         case strictLoads
         case counters
         case tags
@@ -21,7 +22,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
         case regions
 
         /// Whether the feature changes the deployment in a way that voids the guarantees of the others.
-        var runsAlone: Bool { self == .regions || self == .hotSessions }
+        var runsAlone: Bool { self == .regions || self == .hotSessions || self == .strictEviction }
     }
 
     package let seed: UInt64

@@ -1,69 +1,136 @@
 import PeerCache
 import PeerCacheCore
-import PeerCacheSimulation
+import PeerCacheTestRuntime
 
 /// A strict cache whose keys are written and read concurrently. Each key's calls must be linearizable, except that a read may miss.
+///
+/// The voters of a key disagree while a write is under way, so many calls go to the keys of unfinished writes.
 final class StrictValues: Workload {
     private struct State {
-        var callCount = 0
-        var actions: [(action: RegisterHistory.Action, call: Recorder.CallIndex)] = []
+        /// A write stores the index of its call, which makes its value unique.
+        var writes: [Recorder.CallIndex] = []
+        var reads: [(call: Recorder.CallIndex, value: Int)] = []
+        var runningWrites: [(call: Recorder.CallIndex, key: Int, writer: Instance)] = []
+        var caches: [(instance: Instance, cache: Cache<Int, [UInt8]>)] = []
     }
 
-    /// The checker handles only short histories, so the workload moves on to new keys after this many calls.
-    private static let callsPerRound = 60
-    private static let keysPerRound = 3
-
+    private let options: CacheOptions
+    private let keyCount: Int
+    /// The spaces that follow the number in each value.
+    private let padding: [UInt8]
     private let recorder: Recorder
     private let state = Lock(State())
 
-    init(_ recorder: Recorder) {
+    private init(options: CacheOptions, keyCount: Int, paddingBytes: Int, _ recorder: Recorder) {
+        self.options = options
+        self.keyCount = keyCount
         self.recorder = recorder
+        padding = [UInt8](repeating: UInt8(ascii: " "), count: paddingBytes)
+    }
+
+    /// With few keys, writes compete. With more keys, a wrong value lasts long enough to be read.
+    static func ordinary(_ recorder: Recorder) -> StrictValues {
+        let keyCount = recorder.oneIn(3) ? 3 : 24
+        return StrictValues(options: .strict, keyCount: keyCount, paddingBytes: 0, recorder)
+    }
+
+    /// A voter has room for only a third of the values, so it may evict a value whose predecessor another voter still has.
+    static func evicted(_ recorder: Recorder) -> StrictValues {
+        var options = CacheOptions.strict
+        options.memoryMax = .megabytes(1)
+        return StrictValues(options: options, keyCount: 100, paddingBytes: 30_000, recorder)
     }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let cache = peer.cache("strict", key: Int.self, value: Int.self, options: .strict)
+        let cache = peer.cache("strict", key: Int.self, value: [UInt8].self, options: options)
+        state.withLock { $0.caches.append((instance, cache)) }
         var client = Client { await self.makeCall(cache, on: instance) }
         client.makeCallWhileSeparated = client.makeCall
         return client
     }
 
-    private func makeCall(_ cache: Cache<Int, Int>, on instance: Instance) async {
-        let number = state.withLock { state in
-            state.callCount += 1
-            return state.callCount
+    private func makeCall(_ cache: Cache<Int, [UInt8]>, on instance: Instance) async {
+        let busyKey = recorder.oneIn(2) ? keyOfRunningWrite() : nil
+        let key = busyKey ?? recorder.number(in: 0..<keyCount)
+        // A busy key is rarely written, because a second write hides what the first has done.
+        let writePercentage = busyKey == nil ? 40 : 10
+        if recorder.number(in: 0..<100) < writePercentage {
+            await write(key, cache, on: instance)
+        } else if let value = await read(key, cache, on: instance), isBeingWritten(value) {
+            readOnAllInstances(key)
         }
-        let firstKey = number / Self.callsPerRound * Self.keysPerRound
-        let key = firstKey + recorder.number(in: 0..<Self.keysPerRound)
-        switch recorder.number(in: 0..<10) {
-        case 0:
-            let call = recorder.beginCall(.init("strict.remove", .write), key: key, on: instance)
-            state.withLock { $0.actions.append((.write(nil), call)) }
-            await recorder.run(call) { try await cache.remove(key) }
-        case 1...3:
-            let call = recorder.beginCall(.init("strict.set", .write), key: key, on: instance)
-            state.withLock { $0.actions.append((.write(number), call)) }
-            await recorder.run(call) {
-                try await cache.set(key, number)
-                return number
-            }
-        default:
-            let call = recorder.beginCall(.init("strict.get", .read), key: key, on: instance)
-            if case let value?? = await recorder.run(call, { try await cache.get(key) }) {
-                state.withLock { $0.actions.append((.read(value), call)) }
+    }
+
+    private func isBeingWritten(_ value: Int) -> Bool {
+        state.withLock { $0.runningWrites }.contains { $0.call == value }
+    }
+
+    /// Once a read has returned the value of an unfinished write, no instance may return an older one, not even an instant later.
+    ///
+    /// A stopping instance does not wait for these reads, so they are made only during a fault, when calls may fail.
+    private func readOnAllInstances(_ key: Int) {
+        guard recorder.history.faults.last?.repairedAt == .never else { return }
+        for (instance, cache) in state.withLock({ $0.caches }) where instance.phase == .serving {
+            Task(executorPreference: instance.process) {
+                await self.read(key, cache, on: instance)
             }
         }
     }
 
-    func violations(in history: History) -> [String] {
-        var registers: [Int: RegisterHistory] = [:]
-        for (action, index) in state.withLock({ $0.actions }) {
-            let call = history.calls[index]
-            guard call.mayHaveTakenEffect else { continue }
-            let end = call.outcome == .succeeded ? call.end.sinceStart.nanosecondsSaturating : .max
-            let event = RegisterHistory.Event(action, start: call.start.sinceStart.nanosecondsSaturating, end: end)
-            registers[call.key, default: RegisterHistory()].events.append(event)
+    private func keyOfRunningWrite() -> Int? {
+        let writes = state.withLock { $0.runningWrites }
+        return recorder.shuffled(writes).first { $0.writer.phase != .ended }?.key
+    }
+
+    private func write(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async {
+        let isRemoval = recorder.oneIn(4)
+        let call = recorder.beginCall(.init(isRemoval ? "strict.remove" : "strict.set", .write), key: key, on: instance)
+        state.withLock { state in
+            state.writes.append(call)
+            state.runningWrites.append((call, key, instance))
         }
-        let brokenKeys = registers.filter { !$0.value.isLinearizable }.keys
-        return brokenKeys.sorted().map { "The calls on key \($0) of the strict cache are not linearizable" }
+        await recorder.run(call) {
+            if isRemoval {
+                try await cache.remove(key)
+            } else {
+                try await cache.set(key, encode(call))
+            }
+            return call
+        }
+        state.withLock { state in
+            state.runningWrites.removeAll { $0.call == call }
+        }
+    }
+
+    private func read(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async -> Int? {
+        let call = recorder.beginCall(.init("strict.get", .read), key: key, on: instance)
+        let result = await recorder.run(call) { try await cache.get(key).map(decode) }
+        guard case let value?? = result else { return nil }
+        state.withLock { $0.reads.append((call, value)) }
+        return value
+    }
+
+    private func encode(_ number: Int) -> [UInt8] {
+        Array(String(number).utf8) + padding
+    }
+
+    /// A damaged value becomes a number that no write has.
+    private func decode(_ bytes: [UInt8]) -> Int {
+        let digits = bytes.dropLast(padding.count)
+        return Int(String(decoding: digits, as: UTF8.self)) ?? -1
+    }
+
+    func violations(in history: History) -> [String] {
+        let state = state.withLock { $0 }
+        var checks = [Linearizability](repeating: Linearizability(), count: keyCount)
+        for index in state.writes {
+            let call = history.calls[index]
+            checks[call.key].addWrite(call, number: index)
+        }
+        for read in state.reads {
+            let call = history.calls[read.call]
+            checks[call.key].addRead(call, returning: read.value)
+        }
+        return checks.compactMap { $0.violation() }
     }
 }

@@ -41,7 +41,9 @@ extension Scenario {
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
         case .strictValues:
-            [StrictValues(recorder), WrittenValues.strict(recorder)]
+            [StrictValues.ordinary(recorder), WrittenValues.strict(recorder)]
+        case .strictEviction:
+            [StrictValues.evicted(recorder)]
         case .strictLoads:
             [LoadedValues.strict(recorder)]
         case .counters:
