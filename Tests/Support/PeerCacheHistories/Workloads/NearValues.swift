@@ -7,16 +7,19 @@ import PeerCache
 struct NearValues: Workload {
     private static let keys = Array(0..<8)
 
+    private let nearFor: Duration
     private let recorder: Recorder
     private let rows: VersionLedger
 
     init(_ recorder: Recorder) {
         self.recorder = recorder
+        // An entry outlives a renewal that times out only if `nearFor` exceeds the request timeout.
+        nearFor = recorder.oneIn(3) ? Deployment.requestTimeout * 2 : LoadedValues.nearFor
         rows = VersionLedger(recorder)
     }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let options = CacheOptions(copies: 1, nearFor: LoadedValues.nearFor)
+        let options = CacheOptions(copies: 1, nearFor: nearFor)
         let cache = peer.cache("hot-rows", key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
         var client = Client {
             if recorder.oneIn(20) {
@@ -43,7 +46,7 @@ struct NearValues: Workload {
 
     func violations(in history: History) -> [String] {
         var freshness = Freshness(.strict)
-        freshness.lag = LoadedValues.nearFor
+        freshness.lag = nearFor
         return rows.violations(of: freshness, in: history)
     }
 }
