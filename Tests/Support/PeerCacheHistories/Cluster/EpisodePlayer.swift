@@ -58,6 +58,8 @@ struct EpisodePlayer {
             await throttle(chooseVictim())
         case .slowNetwork:
             await slowDownNetwork(of: chooseVictim())
+        case .congestion:
+            await congestLinks()
         case .flakyConnections:
             await disturbConnections(of: chooseVictim())
         case .brokenLink:
@@ -164,6 +166,17 @@ struct EpisodePlayer {
         let delay = recorder.duration(upTo: .milliseconds(700))
         deployment.setLinks(between: [victim], and: others(than: [victim]), .slow(delay))
         await recorder.sleep(for: drawOutage())
+    }
+
+    private func congestLinks() async {
+        var remaining = chooseVictims(instances.count)
+        while let instance = remaining.popLast() {
+            for other in remaining where recorder.oneIn(2) {
+                let delay = recorder.duration(upTo: .milliseconds(400))
+                deployment.setLinks(between: [instance], and: [other], .slow(delay))
+            }
+        }
+        await recorder.sleep(upTo: .seconds(20))
     }
 
     private func disturbConnections(of victim: Instance) async {

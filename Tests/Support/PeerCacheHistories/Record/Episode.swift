@@ -15,6 +15,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         case throttling
         /// An instance's packets are delayed.
         case slowNetwork
+        /// About half of all links are slow, so messages on the other links overtake theirs.
+        case congestion
         /// An instance's connections stall and break.
         case flakyConnections
         /// Two instances cannot reach each other, but both reach the rest.
