@@ -23,6 +23,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
 
         /// Whether the feature changes the deployment in a way that voids the guarantees of the others.
         var runsAlone: Bool { self == .regions || self == .hotSessions || self == .strictEviction }
+
+        var isStrict: Bool { self == .strictValues || self == .strictEviction || self == .strictLoads }
     }
 
     package let seed: UInt64
@@ -58,6 +60,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
             features = [feature]
         } else if episode == .regionOutage {
             features = [.regions]
+        } else if episode == .splitBrain {
+            features = [.strictValues, .strictLoads]
         } else if episode != nil, drawnFeatures[0].runsAlone {
             // These features keep their guarantees only in certain episodes.
             features = [.loadedValues]
@@ -84,6 +88,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
             kinds = Self.pairEpisodes
         } else {
             instanceCount = max(3, drawnCount)
+        }
+        if !features.allSatisfy(\.isStrict) {
+            kinds.removeAll { $0 == .splitBrain }
         }
         // A long partition lasts minutes of simulated time, so only one scenario in three can have one.
         if random.below(3) > 0 {

@@ -68,6 +68,8 @@ struct EpisodePlayer {
             await partition()
         case .firewall:
             await cutOff([chooseVictim()], .rejecting, for: drawOutage())
+        case .splitBrain:
+            await cutOff(chooseVictims(instances.count / 2), .rejecting, for: drawOutage())
         case .longPartition:
             try await separate(chooseVictim())
         case .failingDiscovery:

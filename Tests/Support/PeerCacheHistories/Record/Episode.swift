@@ -25,6 +25,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         case partition
         /// A firewall rejects the connections of one instance.
         case firewall
+        /// A firewall divides the cluster in half, and each side may conclude that the other has crashed. Only strict caches tolerate this.
+        case splitBrain
         /// An instance is cut off until it has resumed as a separate cluster.
         case longPartition
         /// An instance starts while its discovery fails, and finds its cluster once discovery recovers.
