@@ -76,6 +76,8 @@ struct EpisodePlayer {
             await startWithoutDiscovery()
         case .partialJoin:
             await joinPartially()
+        case .busyJoin:
+            try await joinBusyMembers()
         case .loneStart:
             try await startAlone()
         case .regionOutage:
@@ -159,6 +161,19 @@ struct EpisodePlayer {
             await recorder.sleep(upTo: pauseMax)
             victim.process.resume()
             await recorder.sleep(upTo: .milliseconds(20))
+        }
+    }
+
+    private func joinBusyMembers() async throws {
+        for _ in 0..<recorder.number(in: 1..<4) {
+            let busyTime = recorder.duration(upTo: .milliseconds(30))
+            for member in instances {
+                member.process.preemptTasks(during: busyTime, upTo: .milliseconds(700))
+            }
+            let newcomer = deployment.startInstance(in: region)
+            await recorder.sleep(for: .seconds(1))
+            try await deployment.settle()
+            try await deployment.stop([newcomer])
         }
     }
 

@@ -33,6 +33,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         case failingDiscovery
         /// An instance joins while it can reach only one member, so the others hear of it late. It is not a victim, because it stays a member.
         case partialJoin
+        /// Instances join while the members' tasks are held up, so the members connect to a newcomer long before they place it.
+        case busyJoin
         /// An instance starts without knowing of the others, founds its own cluster, and merges later.
         case loneStart
         /// The regions cannot reach each other.
