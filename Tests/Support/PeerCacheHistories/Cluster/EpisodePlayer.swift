@@ -10,7 +10,7 @@ struct EpisodePlayer {
     let recorder: Recorder
     let region: String
 
-    private var instances: [Instance] { recorder.shuffled(deployment.running(in: region)) }
+    var instances: [Instance] { recorder.shuffled(deployment.running(in: region)) }
 
     func play(_ kind: Episode.Kind) async throws {
         recorder.trace("episode \(kind) begins")
@@ -177,63 +177,6 @@ struct EpisodePlayer {
         }
     }
 
-    // MARK: Faults of the network
-
-    private func slowDownNetwork(of victim: Instance) async {
-        let delay = recorder.duration(upTo: .milliseconds(700))
-        deployment.setLinks(between: [victim], and: others(than: [victim]), .slow(delay))
-        await recorder.sleep(for: drawOutage())
-    }
-
-    private func congestLinks() async {
-        var remaining = chooseVictims(instances.count)
-        while let instance = remaining.popLast() {
-            for other in remaining where recorder.oneIn(2) {
-                let delay = recorder.duration(upTo: .milliseconds(400))
-                deployment.setLinks(between: [instance], and: [other], .slow(delay))
-            }
-        }
-        await recorder.sleep(upTo: .seconds(20))
-    }
-
-    private func disturbConnections(of victim: Instance) async {
-        for _ in 0..<recorder.number(in: 1..<8) {
-            let other = others(than: [victim])[0]
-            recorder.trace("the connections from \(victim.number) to \(other.number) stall")
-            victim.process.stallConnections(to: other.process, upTo: .seconds(3))
-            await recorder.sleep(upTo: .seconds(1))
-            if !recorder.oneIn(3) {
-                recorder.trace("the connections from \(victim.number) to \(other.number) break")
-                victim.process.resetConnections(to: other.process)
-            }
-        }
-        await recorder.sleep(for: .seconds(3))
-    }
-
-    private func breakLink() async {
-        let pair = chooseVictims(2)
-        deployment.setLinks(between: [pair[0]], and: [pair[1]], .dropping)
-        await recorder.sleep(for: drawOutage())
-    }
-
-    private func joinPartially() async {
-        let unreachable = Array(instances.dropFirst())
-        let newcomer = deployment.startInstance(in: region)
-        deployment.setLinks(between: [newcomer], and: unreachable, .dropping)
-        await recorder.sleep(upTo: .seconds(2))
-    }
-
-    private func partition() async {
-        let minorityMax = (instances.count - 1) / 2
-        let minority = chooseVictims(recorder.number(in: 1..<minorityMax + 1))
-        await cutOff(minority, .dropping, for: drawOutage())
-    }
-
-    private func cutOff(_ victims: [Instance], _ condition: LinkCondition, for duration: Duration) async {
-        deployment.setLinks(between: victims, and: others(than: victims), condition)
-        await letFaultLast(for: duration, without: victims)
-    }
-
     // MARK: Separate clusters
 
     private func separate(_ victim: Instance) async throws {
@@ -308,12 +251,12 @@ struct EpisodePlayer {
     // MARK: Helpers
 
     /// Half of the outages are too short for the failure detector to notice. All end before the isolation timeout.
-    private func drawOutage() -> Duration {
+    func drawOutage() -> Duration {
         recorder.duration(upTo: recorder.oneIn(2) ? .seconds(3) : .seconds(20))
     }
 
     /// Waits for `duration`, and records when the other instances have taken over from the victims.
-    private func letFaultLast(for duration: Duration, without victims: [Instance]) async {
+    func letFaultLast(for duration: Duration, without victims: [Instance]) async {
         let end = recorder.now + duration
         let survivors = others(than: victims).filter { $0.region == region }
         if !survivors.isEmpty, await deployment.wait(atMost: duration, until: { deployment.isSettled(survivors) }) {
@@ -323,7 +266,7 @@ struct EpisodePlayer {
     }
 
     /// Returns the other running instances of all regions, in random order.
-    private func others(than victims: [Instance]) -> [Instance] {
+    func others(than victims: [Instance]) -> [Instance] {
         recorder.shuffled(deployment.running.filter { instance in !victims.contains { $0 === instance } })
     }
 
@@ -331,7 +274,7 @@ struct EpisodePlayer {
         chooseVictims(1)[0]
     }
 
-    private func chooseVictims(_ count: Int) -> [Instance] {
+    func chooseVictims(_ count: Int) -> [Instance] {
         let victims = Array(instances.prefix(count))
         for victim in victims {
             addVictim(victim)
