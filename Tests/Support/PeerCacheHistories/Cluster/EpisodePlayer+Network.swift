@@ -35,8 +35,13 @@ extension EpisodePlayer {
 
     func breakLink() async {
         let pair = chooseVictims(2)
-        deployment.setLinks(between: [pair[0]], and: [pair[1]], .dropping)
+        let losesMessages = recorder.oneIn(2)
+        deployment.setLinks(between: [pair[0]], and: [pair[1]], losesMessages ? .rejecting : .dropping)
         await recorder.sleep(for: drawOutage())
+        // An instance that joins now fetches its data from replicas that still disagree.
+        if losesMessages {
+            deployment.startInstance(in: region)
+        }
     }
 
     func joinPartially() async {

@@ -14,6 +14,9 @@ final class StrictValues: Workload {
         var caches: [(instance: Instance, cache: Cache<Int, [UInt8]>)] = []
     }
 
+    /// Once such a value has expired, only a watermark shows that another voter's older value is outdated.
+    private static let shortTTL = Duration.milliseconds(300)
+
     private let options: CacheOptions
     private let keyCount: Int
     /// The spaces that follow the number in each value.
@@ -30,7 +33,7 @@ final class StrictValues: Workload {
 
     /// With few keys, writes compete. With more keys, a wrong value lasts long enough to be read.
     static func ordinary(_ recorder: Recorder) -> StrictValues {
-        let keyCount = recorder.oneIn(3) ? 3 : 24
+        let keyCount = recorder.shuffled([3, 24, 100])[0]
         return StrictValues(options: .strict, keyCount: keyCount, paddingBytes: 0, recorder)
     }
 
@@ -44,7 +47,15 @@ final class StrictValues: Workload {
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let cache = peer.cache("strict", key: Int.self, value: [UInt8].self, options: options)
         state.withLock { $0.caches.append((instance, cache)) }
-        var client = Client { await self.makeCall(cache, on: instance) }
+        let hasReadAllKeys = Lock(false)
+        var client = Client {
+            // A new voter reads what it has fetched, before new writes hide a wrong value.
+            if !hasReadAllKeys.withLock(\.self), peer.readiness.isReady {
+                hasReadAllKeys.withLock { $0 = true }
+                await self.readAllKeys(cache, on: instance)
+            }
+            await self.makeCall(cache, on: instance)
+        }
         client.makeCallWhileSeparated = client.makeCall
         return client
     }
@@ -58,6 +69,12 @@ final class StrictValues: Workload {
             await write(key, cache, on: instance)
         } else if let value = await read(key, cache, on: instance), isBeingWritten(value) {
             readOnAllInstances(key)
+        }
+    }
+
+    private func readAllKeys(_ cache: Cache<Int, [UInt8]>, on instance: Instance) async {
+        for key in 0..<keyCount where instance.phase == .serving {
+            _ = await read(key, cache, on: instance)
         }
     }
 
@@ -84,6 +101,7 @@ final class StrictValues: Workload {
 
     private func write(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async {
         let isRemoval = recorder.oneIn(4)
+        let ttl = recorder.oneIn(2) ? Self.shortTTL : nil
         let call = recorder.beginCall(.init(isRemoval ? "strict.remove" : "strict.set", .write), key: key, on: instance)
         state.withLock { state in
             state.writes.append(call)
@@ -93,7 +111,7 @@ final class StrictValues: Workload {
             if isRemoval {
                 try await cache.remove(key)
             } else {
-                try await cache.set(key, encode(call))
+                try await cache.set(key, encode(call), ttl: ttl)
             }
             return call
         }
