@@ -140,7 +140,7 @@ let testRuntime = Target.target(
 let testSupport: [Target] = [
     simulation,
     testRuntime,
-    .target(name: "PeerCacheHistories", dependencies: ["PeerCacheCoordination", "PeerCacheSimulation", "PeerCacheTestRuntime", logging]),
+    .target(name: "PeerCacheHistories", dependencies: ["PeerCacheCoordination", "PeerCacheTestRuntime", logging]),
     .target(name: "CPeerCacheAllocationCounter"),
     .target(name: "CPeerCacheTestResolver"),
     .target(name: "PeerCacheStoreFixtures", dependencies: ["PeerCacheStore"]),

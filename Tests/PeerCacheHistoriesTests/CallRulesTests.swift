@@ -26,4 +26,12 @@ import Testing
         #expect(!isValid(HistoryFixture.call(.write, on: 2, 11_000...11_001), fault: .partition))
         #expect(isValid(HistoryFixture.call(.write, on: 0, 11_000...11_001), fault: .partition))
     }
+
+    @Test func quorumWriteMaySucceedOnlyInAMinorityOfSeveralInstances() {
+        var history = HistoryFixture.history(fault: .partition)
+        history.calls = [HistoryFixture.call(.quorumWrite, on: 2, 11_000...11_001)]
+        #expect(!CallRules.violations(in: history).isEmpty)
+        history.episodes[0].victims.append(1)
+        #expect(CallRules.violations(in: history).isEmpty)
+    }
 }

@@ -234,7 +234,9 @@ struct EpisodePlayer {
             case 3:
                 deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
             case 4:
-                deployment.setLinks(between: [victim], and: [others(than: [victim])[0]], .rejecting)
+                // If the last two instances reject each other, both continue. That is a `splitBrain`, which only strict caches tolerate.
+                let condition: LinkCondition = instances.count - killsLeft > 2 ? .rejecting : .dropping
+                deployment.setLinks(between: [victim], and: [others(than: [victim])[0]], condition)
             default:
                 recorder.trace("instance \(victim.number) resumes, and its links are repaired")
                 victim.process.resume()

@@ -12,8 +12,10 @@ package struct Call: Sendable, CustomStringConvertible {
             case read
             /// A call that may wait for a loader, or for every instance.
             case load
-            /// A write that an owner or a quorum must acknowledge, and that ends at its deadline.
+            /// A write that an owner must acknowledge, and that ends at its deadline.
             case write
+            /// A write that two of its key's voters must acknowledge, and that ends at its deadline.
+            case quorumWrite
             /// A call that ends at its deadline and reports no failure, such as `invalidate`.
             case bestEffort
         }
@@ -41,7 +43,7 @@ package struct Call: Sendable, CustomStringConvertible {
         case unfinished
     }
 
-    package let operation: Operation
+    package var operation: Operation
     package let key: Int
     package let instance: InstanceNumber
     package let start: SimulatedTime

@@ -23,6 +23,9 @@ final class Claims: Workload {
         let isGranted = await recorder.run(call) { try await peer.claim("report-\(key)", for: .hours(1)) }
         if isGranted == true {
             grants.withLock { $0.append(call) }
+        } else if isGranted == false {
+            // A refusal has only read the existing claim.
+            recorder.update { $0.calls[call].operation = .init("claim", .read) }
         }
     }
 

@@ -71,7 +71,7 @@ struct LoadedValues: Workload {
         let key = keys.keyToChange()
         // A strict cache's guarantee starts when a removal is confirmed, and `invalidate` does not report that.
         if freshness.faultTolerance == .strict {
-            await rows.change(key, .init("\(name).remove", .write), on: instance) { _ in try await cache.remove(key) }
+            await rows.change(key, .init("\(name).remove", .quorumWrite), on: instance) { _ in try await cache.remove(key) }
         } else {
             await rows.change(key, .init("\(name).invalidate", .bestEffort), on: instance) { _ in await cache.invalidate(key) }
         }

@@ -102,7 +102,7 @@ final class StrictValues: Workload {
     private func write(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async {
         let isRemoval = recorder.oneIn(4)
         let ttl = recorder.oneIn(2) ? Self.shortTTL : nil
-        let call = recorder.beginCall(.init(isRemoval ? "strict.remove" : "strict.set", .write), key: key, on: instance)
+        let call = recorder.beginCall(.init(isRemoval ? "strict.remove" : "strict.set", .quorumWrite), key: key, on: instance)
         state.withLock { state in
             state.writes.append(call)
             state.runningWrites.append((call, key, instance))

@@ -75,6 +75,7 @@ struct WrittenValues: Workload {
     }
 
     private var keys: KeyWindow { KeyWindow(recorder) }
+    private var writeKind: Call.Operation.Kind { freshness.faultTolerance == .strict ? .quorumWrite : .write }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let store = makeStore(peer)
@@ -97,7 +98,8 @@ struct WrittenValues: Workload {
         let key = keys.keyToChange()
         switch recorder.number(in: 0..<20) {
         case 0 where !hasWriter(key):
-            await values.change(key, .init("\(name).remove", .write, keyCount: store.keyCount.remove), isRemoval: true, on: instance) { _ in
+            let operation = Call.Operation("\(name).remove", writeKind, keyCount: store.keyCount.remove)
+            await values.change(key, operation, isRemoval: true, on: instance) { _ in
                 try await store.remove(key)
             }
         case 1...6 where !hasWriter(key):
@@ -121,7 +123,7 @@ struct WrittenValues: Workload {
     }
 
     private func set(_ key: Int, _ store: Store, on instance: Instance) async {
-        await values.change(key, .init("\(name).set", .write, keyCount: store.keyCount.set), on: instance) { version in
+        await values.change(key, .init("\(name).set", writeKind, keyCount: store.keyCount.set), on: instance) { version in
             try await store.set(key, version)
         }
     }
@@ -131,7 +133,7 @@ struct WrittenValues: Workload {
         let history = recorder.history
         guard !history.mayLoseData(from: history.calls[0].start, to: recorder.now) else { return }
         let key = recorder.number(in: Self.idleKeys)
-        let call = recorder.beginCall(.init("\(name).set", .write, keyCount: store.keyCount.set), key: key, on: instance)
+        let call = recorder.beginCall(.init("\(name).set", writeKind, keyCount: store.keyCount.set), key: key, on: instance)
         await recorder.run(call) { try await store.set(key, Self.foreignVersion) }
     }
 
