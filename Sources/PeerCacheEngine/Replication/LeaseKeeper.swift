@@ -42,7 +42,7 @@ package final class LeaseKeeper: Sendable {
     var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
 
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
-    package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
+    package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.isCutOff } }
 
     /// The other peer of a cluster of two, if losing it has made the lease lapse.
     package var lostPartner: (id: PeerID, unresponsiveFor: TimeSpan)? {
@@ -156,7 +156,10 @@ package final class LeaseKeeper: Sendable {
         let sentAt = ClusterClock.monotonicNow
         let deadline = sentAt + TimeSpan(duration)
         for voter in voters {
-            guard let connection = cluster.directory.connection(to: voter) else { continue }
+            guard let connection = cluster.directory.connection(to: voter) else {
+                update { lease, now in lease.disconnect(from: voter, now: now) }
+                continue
+            }
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each
             // renewal has a deadline, so renewals cannot pile up.
             connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in

@@ -9,7 +9,7 @@ package import PeerCacheMembership
 ///
 /// A peer is declared dead much sooner if its port refuses connections. That can happen to a live peer if a firewall rejects the
 /// connections. Such an owner can be replaced while its lease is still valid, and any write that it accepted after that point could be
-/// lost. Writes therefore need a more recent renewal than reads do.
+/// lost. Writes therefore need a more recent renewal than reads do. Reads need it too once the connections to the voters have closed.
 ///
 /// This is a pure state machine.
 package struct OwnershipLease: Sendable {
@@ -31,6 +31,8 @@ package struct OwnershipLease: Sendable {
         var renewedAt: MonotonicTime
         /// The time at which this peer learned of the voter's death. It is set only if the voter was declared dead for not responding.
         var lostAt: MonotonicTime?
+        /// Whether this peer has been without a connection to the voter since that renewal. The voter may then be confirming a crash.
+        var wasDisconnected = false
     }
 
     /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
@@ -63,6 +65,8 @@ package struct OwnershipLease: Sendable {
     package private(set) var generation: UInt64 = 0
     /// The time at which the lease lapses unless it is renewed.
     private var expiry = MonotonicTime.distantPast
+    /// The time at which reads must stop. It precedes `expiry` only if voters are disconnected.
+    private var readExpiry = MonotonicTime.distantPast
     /// The latest ``generation`` that the ``ReplicaMachine`` has handled (see ``acknowledge(_:)``).
     private var handledGeneration: UInt64 = 0
     /// The value of ``generation`` just after this peer last resumed from a long pause.
@@ -90,15 +94,18 @@ package struct OwnershipLease: Sendable {
     /// ``ReplicaMachine`` must first handle the lapse and mark the slots as unavailable.
     package var validUntil: MonotonicTime {
         guard status != .lapsed, generation == handledGeneration else { return .distantPast }
-        return expiry
+        return readExpiry
     }
 
-    /// The time until which this peer may accept writes. In a cluster of two, this equals ``validUntil``. Stopping writes sooner would not
-    /// help there, because either peer can declare the other dead without a majority and continue alone.
-    package var writableUntil: MonotonicTime {
-        guard members.count > 2 else { return validUntil }
-        return validUntil - (duration - writeDuration)
-    }
+    /// The time until which this peer may accept writes.
+    package var writableUntil: MonotonicTime { min(validUntil, expiry - (duration - crashSafeDuration)) }
+
+    /// How long after a renewal this peer cannot have been replaced, even if it seems to have crashed. A cluster of two uses the full
+    /// duration. Stopping sooner would not help there, because either peer can declare the other dead and continue alone.
+    private var crashSafeDuration: TimeSpan { members.count > 2 ? writeDuration : duration }
+
+    /// Whether this peer knows that it is out of contact with the majority.
+    package var isCutOff: Bool { status == .lapsed || tickedAt >= readExpiry }
 
     /// The unhandled change, if any. The driver passes the change's inputs to the `ReplicaMachine`, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {
@@ -154,8 +161,16 @@ package struct OwnershipLease: Sendable {
         members.change(voter) { state in
             if state.lostAt == nil {
                 state.renewedAt = max(state.renewedAt, sentAt)
+                state.wasDisconnected = false
             }
         }
+        tick(now: now)
+    }
+
+    /// Records that there is no connection to a voter. This can stop reads early, but never makes the lease lapse. If several voters have
+    /// crashed, their replacements can therefore still become voters.
+    package mutating func disconnect(from voter: PeerID, now: MonotonicTime) {
+        members.change(voter) { $0.wasDisconnected = true }
         tick(now: now)
     }
 
@@ -190,6 +205,11 @@ package struct OwnershipLease: Sendable {
 
     private mutating func updateExpiry() {
         expiry = majorityRenewedAt + duration
+        guard members.values.prefix(Self.votersMax).contains(where: \.wasDisconnected) else {
+            readExpiry = expiry
+            return
+        }
+        readExpiry = majorityTime { voter in voter.renewedAt + (voter.wasDisconnected ? crashSafeDuration : duration) }
     }
 
     /// Stops counting the unresponsive members, if `isolationTimeout` has passed since the last of them was declared dead.
@@ -266,10 +286,13 @@ package struct OwnershipLease: Sendable {
         }
     }
 
-    /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
-    private var majorityRenewedAt: MonotonicTime {
+    /// The time of the latest renewal that a majority has acknowledged.
+    private var majorityRenewedAt: MonotonicTime { majorityTime(\.renewedAt) }
+
+    /// Returns the latest time that a majority of the voters reach. Exactly half is enough if it includes the voter with the lowest ID.
+    private func majorityTime(_ time: (Voter) -> MonotonicTime) -> MonotonicTime {
         let votes = members.values.prefix(Self.votersMax).enumerated().map { position, voter in
-            (time: voter.renewedAt, weight: position == 0 ? Self.tieBreakingVoteWeight : Self.voteWeight)
+            (time: time(voter), weight: position == 0 ? Self.tieBreakingVoteWeight : Self.voteWeight)
         }
         let totalWeight = votes.reduce(0) { sum, vote in sum + vote.weight }
 

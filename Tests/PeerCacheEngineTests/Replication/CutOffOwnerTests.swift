@@ -17,7 +17,7 @@ import PeerCacheTestTraits
     }
 
     /// Connections to the isolated owner are refused, so the majority quickly declares that the owner has crashed. At that point, the
-    /// owner's lease is still far from expiring, and still allows the owner to serve reads.
+    /// owner's lease is still far from expiring.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let isolated = cluster.peers[0]
@@ -26,6 +26,7 @@ import PeerCacheTestTraits
             let routing = isolated.cluster.table.routing
             let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.descriptor.hash($0.keyBytes)) }
             let key = keys[0]
+            try await rows.set(key, "old")
             isolated.partition(from: others.compactMap(\.address))
             for peer in others {
                 peer.partition(from: [isolated.address].compactMap(\.self))
@@ -37,9 +38,11 @@ import PeerCacheTestTraits
             let otherKey = rows.untyped.descriptor.key(keys[1].keyBytes)
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNow + .seconds(1))
             #expect(await OwnerLocks(cache: rows.untyped).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
+            async let read = rows.get(key)
             async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
             async let update = expectError(.peerUnreachable) { try await rows.update(key) { $0 = "former owner" } }
             _ = try await (write, update)
+            #expect(try await read == nil)
 
             try await cluster.heal()
             for peer in cluster.peers {

@@ -169,4 +169,21 @@ import PeerCacheTestTraits
         lease.discardRenewals(now: MonotonicTime(nanoseconds: 1))
         #expect(lease.status == .lapsed)
     }
+
+    @Test func readsStopWithWritesWhileTheMajorityIsDisconnected() throws {
+        var lease = joined(1, of: 3)
+        lease.acknowledge(try #require(lease.pendingChange))
+        renew(&lease, by: [2, 3], during: 1...1)
+        lease.disconnect(from: id(2), now: Self.second(2))
+        #expect(lease.validUntil == Self.second(4))
+
+        lease.disconnect(from: id(3), now: Self.second(2))
+        #expect(lease.validUntil == Self.second(1) + .milliseconds(500))
+        #expect(lease.isCutOff)
+        #expect(lease.status == .held)
+
+        renew(&lease, by: [3], during: 3...3)
+        #expect(lease.validUntil == Self.second(6))
+        #expect(!lease.isCutOff)
+    }
 }
