@@ -36,6 +36,9 @@ extension GossipMachine {
         return !knowsEstablishedMember
     }
 
+    /// Whether the search still lacks a discovery result that it can rely on.
+    var isWaitingForDiscovery: Bool { (!hasDiscovered || isProbablyUnlisted) && isSearching }
+
     /// Whether another present member has been running for longer than `searchTimeout`.
     private var knowsEstablishedMember: Bool {
         let searchTimeout = TimeSpan(configuration.searchTimeout)
@@ -46,7 +49,7 @@ extension GossipMachine {
     }
 
     private var hasAddressesToTry: Bool {
-        guard now - joinedAt < configuration.searchTimeout else { return false }
+        guard now - searchStartedAt < configuration.searchTimeout else { return false }
         guard hasDiscovered else { return true }
         return seeds.values.contains { !$0.isKnown && !$0.isTried }
     }

@@ -21,6 +21,10 @@ extension GossipMachine {
     /// Handles a discovery result, which may be incomplete if `failed` is set. If it is empty, DNS may be down, so the old addresses stay.
     mutating func handleDiscoveryResult(_ addresses: [PeerAddress], failed: Bool) {
         if !failed {
+            // A late result needs the full search time too. Otherwise, this peer would serve alone before it has tried the addresses.
+            if isWaitingForDiscovery {
+                searchStartedAt = now
+            }
             hasDiscovered = true
         }
         // Until a lookup has succeeded, a failure cancels an earlier "no such name" response. See `discoveryRespondedAt`.
@@ -39,7 +43,7 @@ extension GossipMachine {
 
     /// Whether this peer is starting up and still lacks a discovery result that it can rely on.
     private var needsEarlyLookup: Bool {
-        guard hasDiscovered else { return now - joinedAt < configuration.searchTimeout }
+        guard hasDiscovered else { return now - searchStartedAt < configuration.searchTimeout }
         // Do not use `bootstrapStatus` here, because it returns `.searching` instead of `.unlisted` while addresses are still being tried.
         return !hadContact && isProbablyUnlisted
     }

@@ -63,6 +63,18 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == nil, "a failed discovery does not change the status")
     }
 
+    @Test(arguments: [true, false]) func addressesOfALateResultAreTriedBeforeTheSearchEnds(isNameUnknown: Bool) throws {
+        let bench = try GossipBench()
+        _ = bench.handle(isNameUnknown ? .nameUnknown : .discovered([], failed: true))
+        _ = bench.advance(by: .seconds(20))
+        _ = bench.handle(.discovered(seeds, failed: false))
+        #expect(bench.machine.isSearching)
+        for id: ConnectionID in 1...3 {
+            _ = bench.handle(.connection(id, .refused))
+        }
+        #expect(!bench.machine.isSearching)
+    }
+
     /// The first peer of a cluster starts before the cluster's DNS name exists. A new name takes time to propagate, so an unknown name does
     /// not prove that there are no other peers. The peer therefore waits before it assumes that it is alone.
     @Test func peerIsAloneAfterNamesStayUnknown() throws {
