@@ -216,7 +216,7 @@ import PeerCacheTestTraits
         histograms.record(.get, duration: .seconds(60))
         let sets = histograms.reading(.set)
         #expect(sets.count == 1000)
-        #expect(sets.nanoseconds == 500_500_000)
+        #expect(sets.sum.nanoseconds == 500_500_000)
         #expect(sets.counts.prefix(5) == [100, 150, 250, 500, 0])
         #expect(sets.counts.quantile(0.5, buckets) == 500_000)
         #expect(sets.counts.quantile(0.99, buckets) == 990_000)
