@@ -30,6 +30,9 @@ extension Scenario {
         features.flatMap { makeWorkloads(for: $0, recorder) }
     }
 
+    /// In a full store, the evictions of other caches can cost a strict cache values when its voters change (`protocol.md, "Limits"`).
+    private var strictDurability: Freshness.Durability { features.contains(.fullStore) ? .none : .onceAcknowledged }
+
     private func makeWorkloads(for feature: Feature, _ recorder: Recorder) -> [any Workload] {
         switch feature {
         case .loadedValues:
@@ -41,7 +44,7 @@ extension Scenario {
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
         case .strictValues:
-            [StrictValues.ordinary(recorder), WrittenValues.strict(recorder)]
+            [StrictValues.ordinary(recorder), WrittenValues.strict(durability: strictDurability, recorder)]
         case .strictEviction:
             [StrictValues.evicted(recorder)]
         case .strictLoads:

@@ -54,9 +54,9 @@ struct WrittenValues: Workload {
         return WrittenValues(name: "regional-values", options: CacheOptions(acrossRegions: .values), freshness: freshness, recorder)
     }
 
-    static func strict(_ recorder: Recorder) -> WrittenValues {
+    static func strict(durability: Freshness.Durability, _ recorder: Recorder) -> WrittenValues {
         var freshness = Freshness(.strict)
-        freshness.durability = .onceAcknowledged
+        freshness.durability = durability
         return WrittenValues(name: "strict-values", options: .strict, freshness: freshness, recorder)
     }
 
