@@ -36,6 +36,7 @@ package final class RemoteCallers: Sendable {
 
     /// The outstanding work of one connection.
     private struct Caller {
+        let peer: PeerID
         var waitingTaskCount = 0
         var offloadedTaskCount = 0
         var waiterCount = 0
@@ -141,7 +142,7 @@ package final class RemoteCallers: Sendable {
         let callerID = ObjectIdentifier(connection)
         callers.withLock { callers in
             if callers[callerID] == nil {
-                callers[callerID] = Caller()
+                callers[callerID] = Caller(peer: connection.peer)
             }
         }
     }
@@ -241,11 +242,19 @@ package final class RemoteCallers: Sendable {
         }
     }
 
-    /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
+    /// Removes a lease that a caller has ended, or returns `nil` if the caller has no such lease.
     /// - Returns: The ``SingleFlight`` that granted the lease. If the cache was re-registered meanwhile, it belongs to the old cache.
     func removeLease(_ number: UInt64, of cache: CacheIndex, _ connection: PeerConnection) -> SingleFlight? {
         let id = LeaseID(cache: cache, number: number)
-        let lease = callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }
+        let lease = callers.withLock { callers -> Lease? in
+            if let lease = callers[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) {
+                return lease
+            }
+            // The connection on which the lease was granted may have been replaced. It stays open while a request on it waits for the load.
+            let holder = callers.first { _, caller in caller.peer == connection.peer && caller.leases[id] != nil }
+            guard let holderID = holder?.key else { return nil }
+            return callers[holderID]?.leases.removeValue(forKey: id)
+        }
         return lease?.loader.loads
     }
 
