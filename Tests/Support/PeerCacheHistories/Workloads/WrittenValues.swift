@@ -7,7 +7,7 @@ struct WrittenValues: Workload {
         let get: @Sendable (_ key: Int) async throws -> Int?
         let set: @Sendable (_ key: Int, _ version: Int) async throws -> Void
         let remove: @Sendable (_ key: Int) async throws -> Void
-        /// A session can be stored under two keys, and its removal marker has a third.
+        /// A session can be stored under two keys, and its removal marker has a third. A miss reads the first key again.
         var keyCount = (get: 1, set: 1, remove: 1)
     }
 
@@ -69,7 +69,7 @@ struct WrittenValues: Workload {
                 get: { try await sessions.get("session-\($0)") },
                 set: { try await sessions.set("session-\($0)", $1) },
                 remove: { try await sessions.remove("session-\($0)") },
-                keyCount: (get: 2, set: 2, remove: 3)
+                keyCount: (get: 3, set: 2, remove: 3)
             )
         }
     }
