@@ -285,6 +285,28 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func invalidationIsSentAgainIfItsReceiverDiesBeforeReplicatingIt() async throws {
+        try await withRegions { regions in
+            regions.rows.write("old", to: 0..<50)
+            try await regions.expect(regions.us, 0..<50, "old")
+            let owner = regions.us.peers[0]
+            let replica = regions.us.peers[1]
+            let descriptor = regions.cache(owner).untyped.descriptor
+            let key = try #require((0..<50).first { owner.cluster.routing.isOwned(descriptor.hash($0.keyBytes)) })
+            try await eventually("the values are replicated") { replica.snapshot().caches["c"]?.entries == 50 }
+            owner.partition(from: [replica.address].compactMap(\.self))
+            replica.partition(from: [owner.address].compactMap(\.self))
+
+            regions.rows.write("new", to: 0..<50)
+            try await regions.caches(regions.eu)[0].remove(key)
+            try await eventually("the owner has acknowledged the invalidation") {
+                regions.eu.peers.allSatisfy { $0.regions?.links.first?.status.waiting == 0 }
+            }
+            try await regions.us.kill(owner)
+            try await regions.expect(regions.us, key..<key + 1, "new")
+        }
+    }
+
     @Test func valueFromALaggingDatabaseIsReloaded() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<5)
