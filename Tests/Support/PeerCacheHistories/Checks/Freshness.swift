@@ -46,8 +46,8 @@ package struct Freshness: Sendable {
 
     package var faultTolerance: FaultTolerance
     package var durability = Durability.reloadable
-    /// Whether an instance that cannot reach a key's owner may have a replica to read from.
-    package var hasReplicas = true
+    /// The number of peers that store each value.
+    package var copies = 3
     /// How long instances other than the writer may take to see a change, as with a near cache.
     package var lag = Duration.zero
     /// How long stale reads may continue once the cluster has recovered. Journals are replayed in this time.
@@ -93,7 +93,7 @@ package struct Freshness: Sendable {
     }
 
     private func mayBeLost(_ write: Call, before read: Call, in history: History) -> Bool {
-        if history.mayLoseData(from: write.start, to: read.end) {
+        if history.mayLoseData(from: write.start, to: read.end, copies: copies) {
             return true
         }
         return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
@@ -139,7 +139,7 @@ package struct Freshness: Sendable {
         case .primaryBackup:
             let reachedNewOwner = !isWriterVictim && change.start > fault.failedOverAt && change.end < fault.repairedAt
             // A process that resumes from a pause asks the new owner. An instance that is cut off can still read its own replica.
-            let readsAtNewOwner = !isReaderVictim || fault.kind == .pause || !hasReplicas
+            let readsAtNewOwner = !isReaderVictim || fault.kind == .pause || copies == 1
             return !(reachedNewOwner && readsAtNewOwner)
         }
     }

@@ -26,11 +26,12 @@ package struct History: Sendable {
         call.start >= lifetimes[call.instance].readyAt && !episodes.contains { $0.kind.isFault && $0.overlaps(call) }
     }
 
-    /// Whether the manual allows a value with three replicas to be lost between two times.
-    package func mayLoseData(from start: SimulatedTime, to end: SimulatedTime) -> Bool {
+    /// Whether the manual allows a value with this many replicas to be lost between two times.
+    package func mayLoseData(from start: SimulatedTime, to end: SimulatedTime, copies: Int = 3) -> Bool {
         faults.contains { fault in
             let endsProcess = fault.kind == .kill || fault.kind == .killAfterReset
-            let isTooSevere = fault.kind == .storm || (endsProcess && !toleratesFailure)
+            let isolatesAllReplicas = fault.kind == .partition && fault.victims.count >= copies
+            let isTooSevere = fault.kind == .storm || isolatesAllReplicas || (endsProcess && !toleratesFailure)
             return isTooSevere && fault.start <= end && start <= fault.recoveredAt
         }
     }

@@ -24,7 +24,7 @@ struct LoadedValues: Workload {
         var options = CacheOptions(copies: recorder.oneIn(4) ? 1 : copies)
         var freshness = Freshness(.primaryBackup)
         freshness.writerSeesChange = true
-        freshness.hasReplicas = options.copies > 1
+        freshness.copies = options.copies
         if recorder.oneIn(2) {
             options.nearFor = .zero
         } else {

@@ -10,6 +10,8 @@ final class RateLimits: Workload {
     }
 
     private static let limit = 8
+    /// The replicas that a limiter has of each count.
+    private static let copies = 2
     /// The workload moves on to new keys after this many calls, so that limits are reached throughout the history.
     private static let callsPerRound = 60
     private static let keysPerRound = 4
@@ -67,7 +69,7 @@ final class RateLimits: Workload {
             }
             return isNearFault || !history.isUndisturbed(call)
         }
-        if isDisturbed || history.mayLoseData(from: calls[0].start, to: calls[calls.count - 1].end) {
+        if isDisturbed || history.mayLoseData(from: calls[0].start, to: calls[calls.count - 1].end, copies: Self.copies) {
             return 0...Self.limit * (history.lifetimes.count + 1)
         }
         return min(Self.limit, calls.count)...Self.limit

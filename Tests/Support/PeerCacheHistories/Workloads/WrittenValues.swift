@@ -42,6 +42,7 @@ struct WrittenValues: Workload {
     static func ordinary(copies: Int, _ recorder: Recorder) -> WrittenValues {
         var freshness = Freshness(.primaryBackup)
         freshness.durability = .onceReplicated
+        freshness.copies = copies
         freshness.lag = LoadedValues.nearFor
         // Without this option, a read that reaches no replica would look like a lost value.
         let options = CacheOptions(copies: copies, throwsIfUnreachable: true)
