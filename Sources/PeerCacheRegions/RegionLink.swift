@@ -13,7 +13,6 @@ package final class RegionLink: Sendable {
         var observer: (any RegionObserver)?
         /// The keys to invalidate. If the outbox overflows during a long outage, whole caches are cleared in the other region instead.
         var outbox: Outbox
-        var delivered: DeliveredKeys
         var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
         /// The buckets to invalidate. A whole bucket is invalidated if it is not known which of its keys were written.
         var dirtyBuckets = DirtyBuckets()
@@ -42,8 +41,6 @@ package final class RegionLink: Sendable {
     private static let batchesInFlightMax = 1024
     /// No further batch is sent while the batches in flight contain this many keys.
     private static let keysInFlightMax = 4096
-    /// The delivered keys get this fraction of the outbox's memory, so that they fit when they are queued again.
-    private static let deliveredKeysDivisor = 4
     /// The pause before an observer that has ended is started again.
     private static let restartDelay = Duration.seconds(1)
     /// The region is probed if it has not responded to any request for this long.
@@ -65,8 +62,7 @@ package final class RegionLink: Sendable {
         var logger = cluster.logger
         logger[metadataKey: LogKey.region.rawValue] = "\(name)"
         self.logger = logger
-        let delivered = DeliveredKeys(bytesMax: outboxBytes / Self.deliveredKeysDivisor)
-        state = Lock(State(outbox: Outbox(bytesMax: outboxBytes), delivered: delivered))
+        state = Lock(State(outbox: Outbox(bytesMax: outboxBytes)))
     }
 
     private var now: WallTime { cluster.time }
@@ -167,19 +163,6 @@ package final class RegionLink: Sendable {
         advance()
     }
 
-    private func requeueKeysOfDeadOwners() {
-        let view = observer?.cluster.routing.view
-        let keys = state.withLock { state in
-            state.delivered.tick(at: ClusterClock.monotonicNow)
-            return state.delivered.takeKeysOfDeadOwners { view?.member($0)?.status == .dead }
-        }
-        for key in keys {
-            guard let hash = caches.byIndex[key.cache]?.descriptor.hash(key.bytes) else { continue }
-            let stamp = cluster.makeStamp(above: .zero)
-            state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp) }
-        }
-    }
-
     /// The buckets of all unacknowledged changes, which a leaving peer hands off to the other members.
     var unacknowledged: BucketSet {
         state.withLock { state in
@@ -193,7 +176,6 @@ package final class RegionLink: Sendable {
 
     /// Sends pending changes, and probes the region if it has been quiet. Called every 100 ms.
     package func tick() {
-        requeueKeysOfDeadOwners()
         advance()
         let now = now
         let remote = state.withLock { state -> RemoteRegion? in
@@ -301,9 +283,6 @@ package final class RegionLink: Sendable {
                     if response == .none {
                         return .init(changes: [change])
                     }
-                    if let owner = remote.cluster.routing.owner(change.hash) {
-                        self.state.withLock { $0.delivered.record(change, at: owner, now: ClusterClock.monotonicNow) }
-                    }
                     if cache.descriptor.options.sendsValuesToRegions {
                         let sender = RegionValueSender(change: change, cache: cache, cluster: self.cluster, remote: remote)
                         _ = self.valueTasks.withLock(\.self).start { await sender.send(after: response) }
@@ -370,4 +349,5 @@ package final class RegionLink: Sendable {
             logger.warning("Remote region is unreachable; queuing invalidations")
         }
     }
+
 }

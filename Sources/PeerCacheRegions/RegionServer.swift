@@ -85,6 +85,9 @@ package struct RegionServer: Plugin {
             if seen > .zero {
                 write.content = content
                 write.versionedValue = VersionedValue(found: nil, latestKnownStamp: seen)
+            } else {
+                // The sender keeps no journal, so it must retry until a replica has the removal too.
+                write.ackedByMin = 2
             }
             await apply(write, to: key, of: cache, reply: reply, wasWritten: wasWritten)
             cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))

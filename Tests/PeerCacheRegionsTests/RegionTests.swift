@@ -299,11 +299,23 @@ import PeerCacheTestTraits
 
             regions.rows.write("new", to: 0..<50)
             try await regions.caches(regions.eu)[0].remove(key)
-            try await eventually("the owner has acknowledged the invalidation") {
-                regions.eu.peers.allSatisfy { $0.regions?.links.first?.status.waiting == 0 }
-            }
+            // This is long enough for the owner to respond, and too short for the replica to take over.
+            try await ClusterClock.sleep(for: .milliseconds(400))
             try await regions.us.kill(owner)
             try await regions.expect(regions.us, key..<key + 1, "new")
+        }
+    }
+
+    @Test func receivedValuesSurviveTheCrashOfTheirOwner() async throws {
+        try await withRegions(CacheOptions(acrossRegions: .values)) { regions in
+            try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
+            for key in 0..<20 {
+                try await regions.caches(regions.eu)[0].set(key, "written")
+            }
+            try await ClusterClock.sleep(for: .seconds(2))
+            try await regions.us.kill(regions.us.peers[0])
+            try await ClusterClock.sleep(for: .seconds(5))
+            try await regions.expect(regions.us, 0..<20, "written")
         }
     }
 

@@ -15,6 +15,8 @@ extension KeyOwner {
         package var olderThan: Stamp?
         /// Whether other regions are not notified. This applies to a write from another region, because that region notifies all others.
         package var staysInRegion = false
+        /// How many peers must have the write, even if the cache's `ackedBy` is lower.
+        package var ackedByMin = 1
 
         /// Whether the caller is in this process.
         var isCallerLocal: Bool { writeLimit == nil }

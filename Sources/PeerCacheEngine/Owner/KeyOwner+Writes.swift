@@ -184,7 +184,7 @@ extension KeyOwner {
         // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
         // comparison would fail needlessly whenever an eviction raises the watermark.
         let expected = holdsKeyLock ? nil : write.versionedValue?.latestKnownStamp
-        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.isCallerLocal, expectedStamp: expected)
+        return OwnerWrite(ackedBy: max(cache.ackedBy, write.ackedByMin), isCallerLocal: write.isCallerLocal, expectedStamp: expected)
     }
 
     /// Returns whether another transaction has locked the key, or the key lock that the write held has expired.
