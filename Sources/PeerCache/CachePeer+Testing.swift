@@ -62,7 +62,7 @@ extension CachePeer {
     package var hasStarted: Bool { cluster.lifecycle.transport != nil }
 
     /// Whether this peer has joined or founded a cluster, and is in contact with that cluster's majority.
-    package var isAuthoritative: Bool { cluster.lifecycle.isRunning && !engine.replicator.lease.hasLapsed }
+    package var isAuthoritative: Bool { cluster.lifecycle.isRunning && !engine.replicator.lease.isOutOfContact }
 
     /// Describes a broken invariant of the store's internal structures, or is nil if they are intact.
     package var storeDefect: String? { engine.store.checkInvariants() }

@@ -123,7 +123,7 @@ extension CachePeer {
         if placed > 0, placed < needed {
             reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)")
         }
-        if case .running = phase, routing.myIndex != nil, engine.replicator.lease.hasLapsed {
+        if case .running = phase, routing.myIndex != nil, engine.replicator.lease.isOutOfContact {
             reasons.append("this peer is not in contact with a majority of its cluster")
         }
         let slots = engine.replicator.counts

@@ -128,7 +128,7 @@ extension PrimaryBackupCache {
     /// waited for the peer to join.
     func notServing<Result>(canLoad: Bool = false) -> KeyRouter.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
-        guard replicator.lease.hasLapsed else {
+        guard replicator.lease.isOutOfContact else {
             return .failed(.refused(hasSamePlacement: true), replicator.lease.allowsWrites ? notServingError : error)
         }
         if canLoad || !cluster.lifecycle.hasJoined {

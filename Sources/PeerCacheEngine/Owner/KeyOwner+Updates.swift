@@ -59,7 +59,7 @@ extension KeyOwner {
 
     /// Whether the caller holds the key's lock, but cannot write yet because the renewal of this peer's ownership lease is late.
     func isWaitingForRenewal(_ key: HashedKey, lockedBy token: UInt64) -> Bool {
-        !replicator.lease.allowsWrites && replicator.lease.isHeld && updateQueue.isLocked(key.bytes, by: token)
+        replicator.lease.isAwaitingRenewal && updateQueue.isLocked(key.bytes, by: token)
     }
 
     /// Waits until the ownership lease is renewed. Refusing the write would release the key's lock in the middle of a transaction.

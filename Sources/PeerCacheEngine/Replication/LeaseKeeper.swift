@@ -42,7 +42,10 @@ package final class LeaseKeeper: Sendable {
     var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
 
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
-    package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.isCutOff } }
+    package var isOutOfContact: Bool { !isHeld && state.withLock { $0.lease.isCutOff } }
+
+    /// Whether writes have stopped, but would resume without a takeover if a renewal arrived.
+    var isAwaitingRenewal: Bool { !allowsWrites && state.withLock { $0.lease.status != .lapsed } }
 
     /// The other peer of a cluster of two, if losing it has made the lease lapse.
     package var lostPartner: (id: PeerID, unresponsiveFor: TimeSpan)? {
@@ -52,7 +55,7 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is in a minority and `other` is unresponsive. In that case, writes to `other` are rejected instead of being sent.
     /// The caller can then be sure that they had no effect.
     func isCutOff(from other: PeerID) -> Bool {
-        guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
+        guard !cluster.isObserver, isOutOfContact, let connection = cluster.directory.connection(to: other) else { return false }
         let idleTime = ClusterClock.monotonicNow - connection.lastReceivedAt
         return idleTime > TimeSpan(duration) / 2
     }

@@ -33,7 +33,7 @@ import PeerCacheTestTraits
                         Thread.sleep(forTimeInterval: 0.01)
                     }
                 }
-                try await eventually("the lease has lapsed") { peer.engine.replicator.lease.hasLapsed }
+                try await eventually("the lease has lapsed") { peer.engine.replicator.lease.isOutOfContact }
                 try await expectError(.peerUnreachable) {
                     if isBatch {
                         try await cache.setMany([1: 1, 2: 2])
