@@ -200,7 +200,7 @@ public struct SessionStore: Sendable {
     private func removeSession(_ keys: SessionKeys) async throws {
         do {
             try await cache.remove(keys.plain)
-        } catch let error as PeerCacheError where error.code == .peerUnreachable || error.code == .indeterminate {
+        } catch let error as PeerCacheError where [.peerUnreachable, .quorumUnavailable, .indeterminate].contains(error.code) {
             // The session is almost always under the hashed key, whose owner may be reachable.
             try await cache.remove(keys.hashed)
             throw PeerCacheError(.indeterminate, "The session may still exist, because one of its keys was not removed.", underlying: error)
