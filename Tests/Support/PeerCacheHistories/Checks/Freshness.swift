@@ -74,9 +74,10 @@ package struct Freshness: Sendable {
         }
         guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
         let missed = changes.reversed().prefix { $0.version > seen }
-        guard let binding = missed.first(where: { binds($0.call, read, in: history) && !mayLoseToLoad($0) }) else {
-            return nil
+        let binding = missed.first { change in
+            binds(change.call, read, in: history) && !mayLoseToLoad(change) && !mayLoseInMerge(change, in: history)
         }
+        guard let binding else { return nil }
         let result = version.map { "version \($0)" } ?? "nil"
         return "A read returned \(result): \(read). Version \(binding.version) was confirmed earlier: \(binding.call)"
     }
@@ -101,6 +102,14 @@ package struct Freshness: Sendable {
 
     private func mayLoseToLoad(_ change: Change) -> Bool {
         change.followsLoadClosely && isOrderedByWallClocks
+    }
+
+    /// If a minority resumes as a separate cluster, the majority's value wins against a write that the minority could not replicate.
+    private func mayLoseInMerge(_ change: Change, in history: History) -> Bool {
+        guard durability == .onceReplicated, !change.isRemoval else { return false }
+        return history.faults.contains { fault in
+            fault.kind == .longPartition && fault.victims.contains(change.call.instance) && exposes(fault, change.call)
+        }
     }
 
     private func binds(_ change: Call, _ read: Call, in history: History) -> Bool {
