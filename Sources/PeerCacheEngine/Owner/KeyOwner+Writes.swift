@@ -66,13 +66,18 @@ extension KeyOwner {
         bufferIndex: inout Int?
     ) async -> Bool {
         if content.large == nil {
+            var retryDeadline = MonotonicTime.distantPast
+            if case .replicate(_, isRequired: true) = stored.step {
+                retryDeadline = ClusterClock.monotonicNow + TimeSpan(timeout)
+            }
             return await replicaWriter.replicateAndWait(
                 content,
                 of: key,
                 stamp: stored.stamp,
                 by: count,
                 of: stored.others,
-                within: timeout
+                within: timeout,
+                retryingUntil: retryDeadline
             )
         }
         let trackedWrite = bufferIndex.take()

@@ -1,5 +1,7 @@
 /// Sends the writes and loaded values of a key's owner to the other replicas, and reports the replicas that may have missed one.
 package final class ReplicaWriter: Sendable {
+    private static let retryDelay = Duration.milliseconds(10)
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let replicator: Replicator
@@ -49,21 +51,25 @@ package final class ReplicaWriter: Sendable {
     }
 
     /// Sends a write to the replicas, and waits until `count` of them have the write or a newer entry. Returns whether they did in time.
+    /// - Parameter retryDeadline: Until when to retry a replica that is not ready for the write yet.
     func replicateAndWait(
         _ content: Content,
         of key: HashedKey,
         stamp: Stamp,
         by count: Int,
         of replicas: [PeerID],
-        within timeout: Duration
+        within timeout: Duration,
+        retryingUntil retryDeadline: MonotonicTime = .distantPast
     ) async -> Bool {
         cluster.counters.add(.copiesSent, UInt64(replicas.count))
         if replicas.count == 1 {
-            return await replicate(content, of: key, stamp: stamp, to: replicas[0], within: timeout)
+            return await replicate(content, of: key, stamp: stamp, to: replicas[0], within: timeout, retryingUntil: retryDeadline)
         }
         return await withTaskGroup(of: Bool.self) { group in
             for replica in replicas {
-                group.addTask { await self.replicate(content, of: key, stamp: stamp, to: replica, within: timeout) }
+                group.addTask {
+                    await self.replicate(content, of: key, stamp: stamp, to: replica, within: timeout, retryingUntil: retryDeadline)
+                }
             }
             var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
             for await isConfirmed in group {
@@ -78,7 +84,7 @@ package final class ReplicaWriter: Sendable {
         }
     }
 
-    /// Like ``replicateAndWait(_:of:stamp:by:of:within:)``, but keeps waiting for the slower replicas in the background.
+    /// Like ``replicateAndWait(_:of:stamp:by:of:within:retryingUntil:)``, but waits for the slower replicas in the background.
     ///
     /// Only a response proves that a large value has arrived, so cancelling a request marks its replica as stale. Two writes could then
     /// leave all replicas stale, and a crash of the owner would lose the whole slot.
@@ -152,10 +158,18 @@ package final class ReplicaWriter: Sendable {
         stamp: Stamp,
         to replica: PeerID,
         within timeout: Duration,
+        retryingUntil retryDeadline: MonotonicTime = .distantPast,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Bool {
         let message = cache.message(.replicate(stamp), key: key.bytes, content: content)
-        let response = await cluster.call(replica, message, timeout: RequestTimeout(timeout), isAbandoned: isAbandoned)
+        var response = await cluster.call(replica, message, timeout: RequestTimeout(timeout), isAbandoned: isAbandoned)
+        while isNotReadyYet(replica, response), ClusterClock.monotonicNow < retryDeadline {
+            try? await ClusterClock.sleep(for: Self.retryDelay)
+            guard !Task.isCancelled, otherReplicas(key.hash).contains(replica) else { break }
+            // If this owner may have been replaced, a newer write of its successor could count as a confirmation.
+            guard replicator.lease.allowsWrites else { break }
+            response = await cluster.call(replica, message, timeout: RequestTimeout(cluster.makeDeadline(at: retryDeadline)))
+        }
         switch response {
         // A small write may still arrive, so let ``ReplicationTracker`` verify its delivery. This does not work for a large write, because
         // the tracker's request could arrive before the value's last chunk.
@@ -173,6 +187,14 @@ package final class ReplicaWriter: Sendable {
             }
             return result == .confirmed
         }
+    }
+
+    /// A peer that has just joined may lack a connection or the placement. If several join at once, all of a key's replicas can be new.
+    private func isNotReadyYet(_ replica: PeerID, _ response: Response) -> Bool {
+        if case .unanswered(.unreachable) = response {
+            return cluster.isRecentlyConnected(replica)
+        }
+        return response.status == .notReplica
     }
 
     /// Returns whether the value has expired or will expire within 128 ms. Replicas need not keep such a value. The margin exists because a

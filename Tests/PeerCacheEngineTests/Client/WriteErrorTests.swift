@@ -199,4 +199,22 @@ import PeerCacheTestTraits
             }
         }
     }
+
+    @Test func writeWaitsForAReplicaThatAdoptsItsSlotLate() async throws {
+        let attemptCount = Lock(0)
+        let script: ScriptedPeer.Script = { kind in
+            guard kind == .replicate else { return .ok }
+            let earlierAttempts = attemptCount.withLock { exchange(&$0, with: $0 + 1) }
+            return earlierAttempts < 2 ? .notReplica : .ok
+        }
+        try await withRunningPeer(testConfiguration()) { peer in
+            let cache = peer.cache("counters", key: Int.self, value: Int.self, options: .cacheOnly())
+            try await ScriptedPeer.join(peer, weight: 1, script: script) { replica, _ in
+                try await eventually("the replica is placed") { peer.cluster.routing.placement.members.count == 2 }
+                let key = try #require((0..<100).first { peer.cluster.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) })
+                try await cache.set(key, 1)
+                #expect(replica.count(of: .replicate) == 3)
+            }
+        }
+    }
 }
