@@ -4,12 +4,12 @@ import Testing
 
 @Suite(.parallel) struct LinearizabilityTests {
     /// Write 1 has ended at 10 ms, and write 2 runs from 20 ms to 90 ms.
-    private func isLinearizable(_ reads: [(span: ClosedRange<Int>, number: Int)], secondWrite: Call.Outcome = .succeeded) -> Bool {
+    private func isLinearizable(_ reads: [(interval: ClosedRange<Int>, number: Int)], secondWrite: Call.Outcome = .succeeded) -> Bool {
         var check = Linearizability()
         check.addWrite(HistoryFixture.call(.write, on: 0, 0...10), number: 1)
         check.addWrite(HistoryFixture.call(.write, on: 0, 20...90, secondWrite), number: 2)
         for read in reads {
-            check.addRead(HistoryFixture.call(.read, on: 1, read.span), returning: read.number)
+            check.addRead(HistoryFixture.call(.read, on: 1, read.interval), returning: read.number)
         }
         return check.violation() == nil
     }
