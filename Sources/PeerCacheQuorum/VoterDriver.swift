@@ -291,7 +291,8 @@ package final class VoterDriver: Plugin {
     private func apply(_ effects: [VoterMachine.Effect], to voter: inout Voter, replicatorState: inout Replicator.State) {
         let sizes = voter.quorumSizes
         replicatorState.voterSlots[sizes] = voter.machine.storedSlots
-        let cacheIndices = caches.all.filter { $0.descriptor.quorumSizes == sizes }.map(\.index)
+        let strictCaches = caches.all.filter(\.descriptor.isStrict)
+        let cacheIndices = strictCaches.filter { $0.descriptor.quorumSizes == sizes }.map(\.index)
         for effect in effects {
             switch effect {
             case .adopt(let slot):
@@ -299,7 +300,7 @@ package final class VoterDriver: Plugin {
             case .discard(let slot):
                 replicator.discard(slot, replicatorState, of: cacheIndices)
             case .reset(let slot):
-                reset(slot, of: cacheIndices)
+                reset(slot, of: cacheIndices, registered: strictCaches.map(\.index))
             case .votes(let slots):
                 var addedSlots = slots
                 addedSlots.subtract(voter.published)
@@ -314,13 +315,15 @@ package final class VoterDriver: Plugin {
     }
 
     /// Raises the slot's eviction watermarks above all earlier writes, so that no read returns an earlier value.
-    private func reset(_ slot: Slot, of cacheIndices: [CacheIndex]) {
+    /// - Parameter registered: The strict caches of all quorum sizes. The reset also applies to any cache that is registered later.
+    private func reset(_ slot: Slot, of cacheIndices: [CacheIndex], registered: [CacheIndex]) {
         let stamp = cluster.makeStamp(above: .zero)
         func watermark(of cache: CacheIndex) -> Stamp {
             cacheIndices.contains(cache) ? stamp : .zero
         }
         for bucket in BucketIndex.all(of: slot) {
             replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
+            replicator.store.raiseUnregisteredWatermark(of: bucket, to: stamp) { registered.contains($0) }
             replicator.store.raiseWatermark(of: bucket, to: stamp, cacheWatermark: watermark)
         }
     }

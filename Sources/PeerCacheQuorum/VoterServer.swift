@@ -84,8 +84,8 @@ package struct VoterServer: Plugin {
             return
         }
         guard let cache = ballot.cache else {
-            // The cache is not registered here, so vote with the bucket's watermark, as if every entry had been evicted.
-            let watermark = voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash))
+            // The cache is not registered here, so vote with a watermark, as if every entry had been evicted.
+            let watermark = voters.replicator.store.unregisteredWatermark(of: BucketIndex(hash: ballot.hash))
             let vote = QuorumRead.Response(latestKnownStamp: watermark, entry: .missing)
             cast(.vote(vote), ballot)
             return
@@ -119,10 +119,22 @@ package struct VoterServer: Plugin {
             let voter = LocalVoter(of: cache, votes: ballot.votes)
             result = voter.store(message.content, to: KeyView(bytes: message.key, hash: ballot.hash), stamp: stamp)
         } else {
-            voters.replicator.store.raiseWatermark(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
+            dropWrite(stamp, toCacheNamed: message.cache, in: BucketIndex(hash: ballot.hash))
         }
         let response = wasVoting ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement)
         cast(response, ballot)
+    }
+
+    /// Treats a write to a cache that is not registered here as stored and evicted.
+    private func dropWrite(_ stamp: Stamp, toCacheNamed name: UnsafeRawBufferPointer, in bucket: BucketIndex) {
+        let store = voters.replicator.store
+        let caches = voters.caches.byIndex
+        store.raiseUnregisteredWatermark(of: bucket, to: stamp) { index in
+            // The application may have registered the cache since the request was looked up.
+            guard let cache = caches[index] else { return false }
+            return !cache.descriptor.nameBytes.elementsEqual(name)
+        }
+        store.raiseWatermark(of: bucket, to: stamp) { _ in .zero }
     }
 
     private func cast(_ vote: Response, _ ballot: Ballot) {

@@ -18,7 +18,7 @@ import Testing
             sessions = try store.register("sessions")
             products = try store.register("products")
             for cache in [sessions, products] {
-                store.setWatermarkIsolated(true, cache)
+                store.isolateWatermark(of: cache, isStrict: false)
             }
             store.adoptAllSlots()
         }
@@ -83,6 +83,37 @@ import Testing
         )
         #expect(target.apply(1, in: target.products, at: 50) == .discarded)
         #expect(target.apply(1, in: target.sessions, at: 50) == .stored)
+    }
+
+    /// A cache is registered in the store shortly before the voter can find it by name.
+    @Test(arguments: [false, true]) func writeOfUnregisteredCacheRejectsOnlyOlderWritesOfUnknownCaches(isRegistering: Bool) throws {
+        let shop = try Shop()
+        let balances = try shop.store.register("balances")
+        shop.store.isolateWatermark(of: balances, isStrict: true)
+        let grants = try shop.store.register("grants")
+        if isRegistering {
+            shop.store.isolateWatermark(of: grants, isStrict: true)
+        }
+
+        let bucket = shop.key(1, in: grants).id.bucket
+        shop.store.raiseUnregisteredWatermark(of: bucket, to: StoreFixture.stamp(100)) { $0 == balances }
+        shop.store.raiseWatermark(of: bucket, to: StoreFixture.stamp(100)) { _ in .zero }
+        if !isRegistering {
+            shop.store.isolateWatermark(of: grants, isStrict: true)
+        }
+
+        #expect(shop.store.unregisteredWatermark(of: bucket) == StoreFixture.stamp(100))
+        #expect(shop.apply(1, in: grants, at: 50) == .discarded)
+        #expect(shop.apply(1, in: balances, at: 50) == .stored)
+        #expect(shop.apply(1, in: shop.sessions, at: 50) == .stored)
+    }
+
+    /// A read counts a voter's watermark as a stored write, so the watermark must not fall when the voter registers the cache.
+    @Test func unregisteredCacheIgnoresTheEvictionsOfOtherCaches() throws {
+        let shop = try Shop()
+        shop.apply(1, in: shop.products, at: 100)
+        #expect(shop.drop(1, in: shop.products))
+        #expect(shop.store.unregisteredWatermark(of: shop.key(1, in: shop.products).id.bucket) == .zero)
     }
 
     @Test(arguments: PolicyKind.allCases, [1, 8]) func reloadableValuesAreEvictedBeforeIdleSessions(policy: PolicyKind, shards: Int) throws

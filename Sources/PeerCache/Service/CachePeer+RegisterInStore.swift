@@ -24,7 +24,7 @@ extension CachePeer {
         }
         do throws(StoreError) {
             let index = try engine.store.register(name)
-            engine.store.setWatermarkIsolated(options.quorumSizes == nil, index)
+            engine.store.isolateWatermark(of: index, isStrict: options.quorumSizes != nil)
             if types.isVersioned {
                 engine.store.setVersioned(index)
             }

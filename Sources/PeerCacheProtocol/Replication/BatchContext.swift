@@ -21,6 +21,8 @@ package struct BatchContext {
     package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
     /// Whether a stale sender may contribute to the cache.
     package var isCovered: (CacheIndex, StaleCoverage) -> Bool = { _, _ in false }
+    /// Whether the cache was registered as a strict cache when this context was created.
+    package var isStrict: (CacheIndex) -> Bool = { _ in false }
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
     package var accepts: (Stamp) -> Bool
@@ -51,8 +53,8 @@ package struct BatchContext {
     }
 
     /// Returns the batch's per-cache watermarks. The sender includes one for each cache that it is still fetching. A voter gets an empty
-    /// result, because voters use the bucket's watermark, which is at least as high as the per-cache ones.
-    func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
+    /// result, because it needs the sender's ordinary watermarks, which are at least as high.
+    private func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !evictsUnknownCaches else { return [:] }
         var watermarks: [CacheIndex: Stamp] = [:]
         for (position, stamp) in bucket.cacheWatermarks {
@@ -74,7 +76,7 @@ package struct BatchContext {
         return limits
     }
 
-    /// Returns a function that gives the sender's watermark for a primary-backup cache in this bucket.
+    /// Returns a function that gives the sender's watermark for a cache in this bucket.
     /// - Parameter limits: The result of ``watermarkLimits(_:)``.
     func sourceWatermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], limits: [CacheIndex: Stamp]) -> (CacheIndex) -> Stamp {
         let slot = Slot(containing: bucket.index)

@@ -53,18 +53,21 @@ extension ByteStore {
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(receivedBytes: batch.count)
         let requestedSlots = Set(request.slots.map(\.index))  // Used only for lookups.
-        // All buckets of a batch share one list of cache names, so it is resolved only once.
+        // All buckets of a batch share its cache names and watermark limits, so those are resolved only once.
         var resolvedCaches: [CacheIndex?]?
+        var resolvedLimits: [CacheIndex: Stamp]?
         let end = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
             let caches = resolvedCaches ?? cacheNames.map(context.cache)
             resolvedCaches = caches
+            let limits = resolvedLimits ?? context.watermarkLimits(bucket)
+            resolvedLimits = limits
 
             let slot = Slot(containing: bucket.index)
             guard requestedSlots.contains(slot.index), context.accepts(bucket) else {
                 result.rejectedCount += 1
                 return
             }
-            merge(bucket, caches: caches, isPossiblyStale: isPossiblyStale, context, &result)
+            merge(bucket, caches: caches, limits: limits, isPossiblyStale: isPossiblyStale, context, &result)
         }
         result.finishedSlotCount = end.finishedSlotCount
         result.nextBucket = end.nextBucket
@@ -74,17 +77,12 @@ extension ByteStore {
     private func merge(
         _ bucket: PayloadDecoder.Bucket,
         caches: [CacheIndex?],
+        limits: [CacheIndex: Stamp],
         isPossiblyStale: Bool,
         _ context: BatchContext,
         _ result: inout TransferBatchResult
     ) {
-        let slot = Slot(containing: bucket.index)
-        let cacheWatermarks = context.watermarks(bucket, caches)
-        let sourceWatermark = { (cache: CacheIndex) -> Stamp in
-            guard context.isSourceAuthoritative(cache, slot) else { return .zero }
-            return cacheWatermarks[cache] ?? bucket.watermark
-        }
-
+        let sourceWatermark = context.sourceWatermarks(bucket, caches, limits: limits)
         let deferredBefore = result.deferred.count
         let entries = context.entries(bucket, caches, rejectedCount: &result.rejectedCount)
         for received in entries {
@@ -95,7 +93,9 @@ extension ByteStore {
             dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark)
         }
 
+        // The sender's shared watermark may stand for entries of any cache, including those that are not registered here.
         let unknownCacheStamp = context.highestUnknownCacheStamp(bucket, caches)
+        raiseUnregisteredWatermark(of: bucket.index, to: max(unknownCacheStamp, bucket.watermark), isKnown: context.isStrict)
         if unknownCacheStamp > .zero {
             raiseWatermark(of: bucket.index, to: unknownCacheStamp) { _ in .zero }
         }

@@ -140,6 +140,7 @@ package struct SlotExchange {
             guard let cache = byIndex[index] else { return false }
             return coverage.includesCache(copies: cache.copies, ackedBy: cache.ackedBy)
         }
+        context.isStrict = { index in byIndex[index]?.quorumSizes != nil }
         return context
     }
 
