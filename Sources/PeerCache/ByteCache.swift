@@ -76,14 +76,17 @@ package struct ByteCache: Sendable {
     package var unansweredReads: Int { cache.statistics.unansweredReads.load(ordering: .relaxed) }
 
     /// Returns the value of a key, and loads it if the key's owner has a loader.
-    package func get(_ key: [UInt8]) async throws -> Entry? {
+    /// - Parameter othersMayLoad: If false, the read does not wait beyond its deadline for a load on another peer.
+    package func get(_ key: [UInt8], othersMayLoad: Bool = true) async throws -> Entry? {
         try await measured(.get) { untyped in
             let deadline = try await untyped.preconditions.prepare(key)
             if untyped.owner.updateQueue.hasLocks {
                 await untyped.owner.updateQueue.waitToRead(key)
             }
             let readDeadline = hasLoader ? .distantFuture : deadline
-            let found = try await Deadline.limit(to: readDeadline) { try await untyped.client.read(untyped.descriptor.key(key)) }
+            let found = try await Deadline.limit(to: readDeadline) {
+                try await untyped.client.read(untyped.descriptor.key(key), othersMayLoad: othersMayLoad)
+            }
             return found.map(Entry.init)
         }
     }

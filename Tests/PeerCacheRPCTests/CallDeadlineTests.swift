@@ -294,6 +294,21 @@ import PeerCacheTestTraits
         }
     }
 
+    /// The owner answers probes, so a read that might be waiting for a loader would get the whole `loadTimeout`.
+    @Test(arguments: SessionCall.allCases) func sessionReadDoesNotWaitForALoader(call: SessionCall) async throws {
+        let timeouts = Lock<[TimeSpan]>([])
+        try await withScriptedOwner { request, _, _ in
+            guard request.kind == .get else { return false }
+            timeouts.withLock { $0.append(request.timeout ?? .max) }
+            return true
+        } _: { peer, _, _ in
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            try? await call.run(on: sessions)
+            let longestTimeout = try #require(timeouts.withLock { $0.max() })
+            #expect(longestTimeout <= .seconds(1))
+        }
+    }
+
     // MARK: Transactions
 
     private static func respond(to id: UInt64, on connection: PeerConnection, with value: ByteBuffer) {

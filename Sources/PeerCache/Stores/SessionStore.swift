@@ -139,7 +139,7 @@ public struct SessionStore: Sendable {
                 return
             }
             // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
-            guard try await cache.get(keys.removalMarker) == nil else { return }
+            guard try await read(keys.removalMarker) == nil else { return }
             try await cache.change(keys.hashed) { entry in
                 let change: ByteCache.Change = entry == nil ? .store(json, ttl: nil) : .replace(json)
                 return (change, ())
@@ -222,7 +222,7 @@ public struct SessionStore: Sendable {
         // A key that was unreachable has used up its time, so it is not tried again.
         for key in keys.searchOrder where key != firstFailure?.key {
             do {
-                if let entry = try await cache.get(key) {
+                if let entry = try await read(key) {
                     return entry
                 }
             } catch let error as PeerCacheError where error.code == .peerUnreachable {
@@ -255,9 +255,14 @@ public struct SessionStore: Sendable {
     /// almost never has a value. If no replica responds, this therefore returns false and lets the write proceed.
     private func hasValue(_ key: [UInt8]) async throws -> Bool {
         do {
-            return try await cache.get(key) != nil
+            return try await read(key) != nil
         } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
         }
+    }
+
+    /// Sessions are never loaded, so a slow owner gets no more time than the call has.
+    private func read(_ key: [UInt8]) async throws -> ByteCache.Entry? {
+        try await cache.get(key, othersMayLoad: false)
     }
 }

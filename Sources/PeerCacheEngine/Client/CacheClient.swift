@@ -52,10 +52,22 @@ package final class CacheClient: KeyReader {
     /// - Parameter undecodable: The stamp of a value that the caller could not decode. If the key still has it, a load replaces it.
     /// - Throws: The loader's error if the loader ran in this process, and otherwise ``EngineError`` or `CancellationError`.
     package func read(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> FoundValue? {
+        try await read(key, intent: ReadIntent(loadedBy: .cache, undecodable: undecodable))
+    }
+
+    /// Reads a key like ``read(_:replacing:)``.
+    /// - Parameter othersMayLoad: Whether another peer may have a loader for the key, or may call `getOrLoad` for it.
+    package func read(_ key: HashedKey, othersMayLoad: Bool) async throws -> FoundValue? {
+        let mayBeLoaded = othersMayLoad || cache.hasDataSource
+        return try await read(key, intent: ReadIntent(loadedBy: mayBeLoaded ? .cache : .nobody))
+    }
+
+    private func read(_ key: HashedKey, intent: ReadIntent) async throws -> FoundValue? {
+        let undecodable = intent.undecodable
         let found: FoundValue?
         var reason: WireMiss? = undecodable == nil ? nil : .undecodable
         let recorder = inputs.beginRecordedRead()
-        switch try await outcome(key, intent: ReadIntent(loadedBy: .cache, undecodable: undecodable)) {
+        switch try await outcome(key, intent: intent) {
         case .found(let stored):
             if let recorder, let stored {
                 found = await inputRenewer.renewedInput(stored, of: key, for: recorder)

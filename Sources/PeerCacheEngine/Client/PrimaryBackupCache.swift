@@ -129,12 +129,7 @@ package final class PrimaryBackupCache: Consistency {
         _ deadline: Deadline
     ) async throws -> KeyRouter.Attempt<ReadOutcome> {
         let loader = intent.requestedLoader(in: cache)
-        // An owner without a loader may still be slow, because it can be waiting for another caller's `getOrLoad`. So allow the full load
-        // timeout. The shorter request deadline applies only if the owner becomes unresponsive.
-        var callTimeout = cache.remoteLoadTimeout
-        if loader == .owner {
-            callTimeout.silenceDeadline = deadline.time
-        }
+        let callTimeout = timeout(for: intent, deadline)
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         statistics.history.record(key.hash, ifMissed: response)
@@ -156,6 +151,20 @@ package final class PrimaryBackupCache: Consistency {
         default:
             return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
+    }
+
+    /// Returns how long a read waits for the key's owner.
+    private func timeout(for intent: ReadIntent, _ deadline: Deadline) -> RequestTimeout {
+        if intent.loadedBy == .nobody {
+            return RequestTimeout(deadline)
+        }
+        // Even if this peer cannot load the key, the owner may be waiting for its own loader or for another caller's `getOrLoad`. So allow
+        // the full load timeout. The shorter deadline then applies only if the owner becomes unresponsive.
+        var timeout = cache.remoteLoadTimeout
+        if !intent.canLoad(in: cache) {
+            timeout.silenceDeadline = deadline.time
+        }
+        return timeout
     }
 
     /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.

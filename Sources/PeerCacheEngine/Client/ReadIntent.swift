@@ -8,6 +8,8 @@ package struct ReadIntent: Sendable {
         case cache
         /// The caller, which may be granted a ``LoadLease``.
         case caller
+        /// No peer ever loads the key, so the read need not allow time for a load at the owner.
+        case nobody
     }
 
     package static var get: ReadIntent { ReadIntent(loadedBy: .cache) }
