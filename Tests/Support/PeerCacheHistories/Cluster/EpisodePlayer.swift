@@ -217,13 +217,17 @@ struct EpisodePlayer {
     // MARK: Overlapping faults
 
     /// Kills fewer instances than the cluster can lose at once, and ends long before a minority could resume on its own.
+    ///
+    /// If the last two instances reject each other, both continue. A storm avoids that `splitBrain`, which only strict caches tolerate.
     private func storm() async {
         var killsLeft = (instances.count - 1) / 2
+        var hasRejectingLink = false
         let victims = chooseVictims(instances.count)
         for _ in 0..<recorder.number(in: 3..<8) {
             let victim = instances[0]
+            let killLeavesRejectingPair = hasRejectingLink && instances.count == 3
             switch recorder.number(in: 0..<6) {
-            case 0 where killsLeft > 0:
+            case 0 where killsLeft > 0 && !killLeavesRejectingPair:
                 killsLeft -= 1
                 victim.kill()
             case 1:
@@ -233,10 +237,9 @@ struct EpisodePlayer {
                 victim.process.pause()
             case 3:
                 deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
-            case 4:
-                // If the last two instances reject each other, both continue. That is a `splitBrain`, which only strict caches tolerate.
-                let condition: LinkCondition = instances.count - killsLeft > 2 ? .rejecting : .dropping
-                deployment.setLinks(between: [victim], and: [others(than: [victim])[0]], condition)
+            case 4 where instances.count > 2:
+                hasRejectingLink = true
+                deployment.setLinks(between: [victim], and: [others(than: [victim])[0]], .rejecting)
             default:
                 recorder.trace("instance \(victim.number) resumes, and its links are repaired")
                 victim.process.resume()
@@ -254,7 +257,7 @@ struct EpisodePlayer {
 
     /// Half of the outages are too short for the failure detector to notice. All end before the isolation timeout.
     func drawOutage() -> Duration {
-        recorder.duration(upTo: recorder.oneIn(2) ? .seconds(3) : .seconds(20))
+        recorder.duration(upTo: recorder.oneIn(2) ? Episode.briefOutageMax : .seconds(20))
     }
 
     /// Waits for `duration`, and records when the other instances have taken over from the victims.

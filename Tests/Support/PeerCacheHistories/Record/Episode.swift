@@ -48,6 +48,9 @@ package struct Episode: Sendable, CustomStringConvertible {
         var separatesVictim: Bool { self == .longPartition || self == .loneStart }
     }
 
+    /// No instance is declared dead for an outage of up to this length.
+    static let briefOutageMax = Duration.seconds(3)
+
     package let kind: Kind
     package let start: SimulatedTime
     /// The instances that the fault hits.
@@ -63,6 +66,8 @@ package struct Episode: Sendable, CustomStringConvertible {
         self.kind = kind
         self.start = start
     }
+
+    var isBrief: Bool { repairedAt <= start + Self.briefOutageMax }
 
     package func overlaps(_ call: Call) -> Bool {
         start <= call.end && call.start <= recoveredAt

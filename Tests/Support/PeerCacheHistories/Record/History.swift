@@ -30,7 +30,7 @@ package struct History: Sendable {
     package func mayLoseData(from start: SimulatedTime, to end: SimulatedTime, copies: Int = 3) -> Bool {
         faults.contains { fault in
             let endsProcess = fault.kind == .kill || fault.kind == .killAfterReset
-            let isolatesAllReplicas = fault.kind == .partition && fault.victims.count >= copies
+            let isolatesAllReplicas = fault.kind == .partition && !fault.isBrief && fault.victims.count >= copies
             let isTooSevere = fault.kind == .storm || isolatesAllReplicas || (endsProcess && !toleratesFailure)
             return isTooSevere && fault.start <= end && start <= fault.recoveredAt
         }

@@ -30,9 +30,6 @@ extension Scenario {
         features.flatMap { makeWorkloads(for: $0, recorder) }
     }
 
-    /// In a full store, the evictions of other caches can cost a strict cache values when its voters change (`protocol.md, "Limits"`).
-    private var strictDurability: Freshness.Durability { features.contains(.fullStore) ? .none : .onceAcknowledged }
-
     private func makeWorkloads(for feature: Feature, _ recorder: Recorder) -> [any Workload] {
         switch feature {
         case .loadedValues:
@@ -44,7 +41,7 @@ extension Scenario {
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
         case .strictValues:
-            [StrictValues.ordinary(recorder), WrittenValues.strict(durability: strictDurability, recorder)]
+            [StrictValues.ordinary(recorder), WrittenValues.strict(recorder)]
         case .strictEviction:
             [StrictValues.evicted(recorder)]
         case .strictLoads:

@@ -7,7 +7,7 @@ struct WrittenValues: Workload {
         let get: @Sendable (_ key: Int) async throws -> Int?
         let set: @Sendable (_ key: Int, _ version: Int) async throws -> Void
         let remove: @Sendable (_ key: Int) async throws -> Void
-        /// A session can be stored under two keys, and its removal marker has a third. A miss reads the first key again.
+        /// A session can be stored under two keys, and its removal marker has a third.
         var keyCount = (get: 1, set: 1, remove: 1)
     }
 
@@ -55,9 +55,9 @@ struct WrittenValues: Workload {
         return WrittenValues(name: "regional-values", options: CacheOptions(acrossRegions: .values), freshness: freshness, recorder)
     }
 
-    static func strict(durability: Freshness.Durability, _ recorder: Recorder) -> WrittenValues {
+    static func strict(_ recorder: Recorder) -> WrittenValues {
         var freshness = Freshness(.strict)
-        freshness.durability = durability
+        freshness.durability = .onceAcknowledged
         return WrittenValues(name: "strict-values", options: .strict, freshness: freshness, recorder)
     }
 
@@ -70,7 +70,7 @@ struct WrittenValues: Workload {
                 get: { try await sessions.get("session-\($0)") },
                 set: { try await sessions.set("session-\($0)", $1) },
                 remove: { try await sessions.remove("session-\($0)") },
-                keyCount: (get: 3, set: 2, remove: 3)
+                keyCount: (get: 2, set: 2, remove: 3)
             )
         }
     }
