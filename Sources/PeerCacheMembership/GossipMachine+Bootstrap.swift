@@ -27,7 +27,7 @@ extension GossipMachine {
     /// Whether this peer is still searching for its cluster. It must not serve any slot during the search.
     ///
     /// Peers that start together can find each other before they find the existing cluster, so finding a member does not end the search.
-    /// The search ends when all discovered addresses have been tried, or when a known member has run for longer than `searchTimeout`.
+    /// The search ends when all discovered addresses have been tried, or when an established member is known.
     package var isSearching: Bool {
         if let bootstrapStatus {
             return bootstrapStatus.isSearching
@@ -39,12 +39,13 @@ extension GossipMachine {
     /// Whether the search still lacks a discovery result that it can rely on.
     var isWaitingForDiscovery: Bool { (!hasDiscovered || isProbablyUnlisted) && isSearching }
 
-    /// Whether another present member has been running for longer than `searchTimeout`.
+    /// Whether another present member started more than `searchTimeout` before this peer. Its age alone would not do, because it may have
+    /// been waiting for discovery as long as this peer has.
     private var knowsEstablishedMember: Bool {
         let searchTimeout = TimeSpan(configuration.searchTimeout)
         return members.values.contains { member in
             let searchEnd = member.record.started.later(by: searchTimeout)
-            return isOtherPresentMember(member) && searchEnd < now.reading
+            return isOtherPresentMember(member) && searchEnd < joinedAt.reading
         }
     }
 

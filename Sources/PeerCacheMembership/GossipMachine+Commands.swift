@@ -28,6 +28,7 @@ extension GossipMachine {
     private mutating func join() {
         guard stage == .idle else { return }
         stage = .joined
+        joinedAt = now
         searchStartedAt = now
         resolveAt = now
         retryAt = now + random.jittered(configuration.retryEvery)

@@ -20,11 +20,12 @@ extension GossipMachine {
 
     /// Handles a discovery result, which may be incomplete if `failed` is set. If it is empty, DNS may be down, so the old addresses stay.
     mutating func handleDiscoveryResult(_ addresses: [PeerAddress], failed: Bool) {
+        // A late result needs the full search time too. Otherwise, this peer would serve before it has tried the addresses.
+        let hasFirstAddresses = seeds.isEmpty && !addresses.isEmpty
+        if isWaitingForDiscovery, !failed || hasFirstAddresses {
+            searchStartedAt = now
+        }
         if !failed {
-            // A late result needs the full search time too. Otherwise, this peer would serve alone before it has tried the addresses.
-            if isWaitingForDiscovery {
-                searchStartedAt = now
-            }
             hasDiscovered = true
         }
         // Until a lookup has succeeded, a failure cancels an earlier "no such name" response. See `discoveryRespondedAt`.

@@ -98,6 +98,8 @@ package struct GossipMachine: Sendable {
     var hasDiscovered = false
     /// When discovery first responded, even with "no such name". If no lookup has succeeded yet, any other failure resets this to `nil`.
     var discoveryRespondedAt: Instant?
+    /// When this peer began to look for its cluster.
+    var joinedAt = Instant.zero
     /// When the search timeout began: at the join, or when a discovery result arrived for which the search was waiting.
     var searchStartedAt = Instant.zero
     var firstContactAt: Instant?

@@ -75,6 +75,23 @@ import PeerCacheTestTraits
         #expect(!bench.machine.isSearching)
     }
 
+    @Test(arguments: [false, true]) func peerThatAlsoWaitedForDiscoveryDoesNotEndTheSearch(isResultPartial: Bool) throws {
+        let bench = try GossipBench()
+        var newcomer = GossipBench.record(7)
+        newcomer.started = bench.now.reading
+        _ = bench.handle(.discovered([], failed: true))
+        _ = bench.advance(by: .seconds(20))
+        _ = bench.handle(.discovered(seeds, failed: isResultPartial))
+        _ = bench.accept(newcomer)
+        #expect(bench.machine.isSearching)
+
+        for _ in 0..<2 {
+            _ = bench.advance(by: .seconds(6), answering: [7])
+            _ = bench.handle(.discovered(seeds, failed: isResultPartial))
+        }
+        #expect(!bench.machine.isSearching, "repeated results do not prolong the search")
+    }
+
     /// The first peer of a cluster starts before the cluster's DNS name exists. A new name takes time to propagate, so an unknown name does
     /// not prove that there are no other peers. The peer therefore waits before it assumes that it is alone.
     @Test func peerIsAloneAfterNamesStayUnknown() throws {
