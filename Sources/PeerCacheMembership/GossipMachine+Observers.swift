@@ -68,7 +68,6 @@ extension GossipMachine {
                 unlisted[id] = nil
             } else if let since = unlisted[id] {
                 guard now - since >= Self.unlistedTimeout else { continue }
-                unlisted[id] = nil
                 drop(member)
             } else {
                 unlisted[id] = now

@@ -79,14 +79,18 @@ extension GossipMachine {
             addToProbeRound(id)
             startLink(to: id)
         } else {
-            if originTags[id.originTag] == id {
-                originTags[id.originTag] = nil
-            }
-            dropLink(to: id)
+            stopContacting(id)
             if member.status == .dead {
                 retrySoon()
             }
         }
+    }
+
+    private mutating func stopContacting(_ id: PeerID) {
+        if originTags[id.originTag] == id {
+            originTags[id.originTag] = nil
+        }
+        dropLink(to: id)
     }
 
     private mutating func endObsoleteSuspicion(of member: Member) {
@@ -237,6 +241,12 @@ extension GossipMachine {
             removeFromTotals(stored)
         }
         members[id] = nil
+        // An observer also drops members that it never saw depart.
+        if member.status.isPresent {
+            stopContacting(id)
+            seedsChanged = true
+        }
+        unlisted[id] = nil
         isolationDetector.forgetDeath(of: id)
         crashVoteCooldowns[id] = nil
         queue.remove(id)

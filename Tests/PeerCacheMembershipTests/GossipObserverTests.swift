@@ -1,7 +1,8 @@
 import PeerCacheCore
-import PeerCacheMembership
 import Testing
 import PeerCacheTestTraits
+
+@testable import PeerCacheMembership
 
 /// Tests both sides of the observer protocol. The machine under test has ID 5. Peer 3 is a member, and peer 20 is an observer.
 @Suite(.parallel) struct GossipObserverTests {
@@ -147,6 +148,8 @@ import PeerCacheTestTraits
         _ = bench.handle(.message(.summary(list), from: peer.id, on: dial))
         #expect(bench.status(7) == nil)
         #expect(bench.status(3) == .alive)
+        #expect(!bench.machine.links.contains(GossipBench.id(7)))
+        #expect(bench.machine.originTags[GossipBench.id(7).originTag] == nil)
     }
 
     /// The observer knows of a member that died at time 15. The peer that the observer polls reports a purge cutoff. The observer must
