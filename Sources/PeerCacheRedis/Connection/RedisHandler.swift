@@ -93,6 +93,9 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
+        defer { context.fireChannelWritabilityChanged() }
+        // A closing connection must keep its timer, because the client may stop reading again.
+        guard phase != .closed else { return }
         isWritable = context.channel.isWritable
         closeTimer?.cancel()
         closeTimer = nil
@@ -101,7 +104,6 @@ final class RedisHandler: ChannelInboundHandler {
         } else {
             scheduleWriteTimeout(context)
         }
-        context.fireChannelWritabilityChanged()
     }
 
     /// Schedules a timeout that closes the connection unless the client reads some of its pending replies.
