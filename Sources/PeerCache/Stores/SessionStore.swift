@@ -168,7 +168,9 @@ public struct SessionStore: Sendable {
                 try await Deadline.limit(to: markerDeadline) { try await storeMarker(keys, ttl: lifetime) }
             } catch {
                 // Do not delay the logout any further. It is repeated below, because `writeBack` can undo it until the marker is stored.
-                try await removeSession(keys)
+                // Retry the marker even if this fails, because another logout may no longer find the session.
+                try? await removeSession(keys)
+                try Task.checkCancellation()
                 await retryMarker(keys, ttl: lifetime)
             }
         }

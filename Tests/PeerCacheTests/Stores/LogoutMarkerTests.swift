@@ -63,4 +63,23 @@ import Testing
             #expect(try await sessions.get(id, as: String.self) == nil)
         }
     }
+
+    /// A repeated logout finds no session, so only the first one can store the marker.
+    @Test func logoutRetriesItsMarkerEvenIfThePlainKeyFails() async throws {
+        try await withCluster(of: 1, configure: { $0.requestTimeout = .seconds(1) }) { peers in
+            let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
+            let id = try await sessions.create("Ada")
+            let unblockMarker = try await blockWrites(of: SessionKeys(id).removalMarker, on: peers[0])
+            let unblockPlainKey = try await blockWrites(of: SessionKeys(id).plain, on: peers[0])
+
+            async let logout = expectError(.indeterminate) { try await sessions.remove(id) }
+            try await ClusterClock.sleep(for: .milliseconds(900))
+            unblockMarker()
+            _ = try await logout
+            unblockPlainKey()
+
+            try await sessions.writeBack(id, "after the logout")
+            #expect(try await sessions.get(id, as: String.self) == nil)
+        }
+    }
 }
