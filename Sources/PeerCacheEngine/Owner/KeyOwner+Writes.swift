@@ -65,11 +65,11 @@ extension KeyOwner {
         within timeout: Duration,
         bufferIndex: inout Int?
     ) async -> Bool {
+        var retryDeadline = MonotonicTime.distantPast
+        if case .replicate(_, isRequired: true) = stored.step {
+            retryDeadline = ClusterClock.monotonicNow + TimeSpan(timeout)
+        }
         if content.large == nil {
-            var retryDeadline = MonotonicTime.distantPast
-            if case .replicate(_, isRequired: true) = stored.step {
-                retryDeadline = ClusterClock.monotonicNow + TimeSpan(timeout)
-            }
             return await replicaWriter.replicateAndWait(
                 content,
                 of: key,
@@ -88,6 +88,7 @@ extension KeyOwner {
             by: count,
             of: stored.others,
             within: timeout,
+            retryingUntil: retryDeadline,
             ending: trackedWrite
         )
     }

@@ -1,6 +1,8 @@
 /// Sends the writes and loaded values of a key's owner to the other replicas, and reports the replicas that may have missed one.
 package final class ReplicaWriter: Sendable {
     private static let retryDelay = Duration.milliseconds(10)
+    /// Each attempt sends the whole value again, so a value that needs chunks is retried less often.
+    private static let largeRetryDelay = Duration.milliseconds(100)
 
     private let cluster: Cluster
     private let cache: CacheDescriptor
@@ -96,6 +98,7 @@ package final class ReplicaWriter: Sendable {
         by count: Int,
         of replicas: [PeerID],
         within timeout: Duration,
+        retryingUntil retryDeadline: MonotonicTime,
         ending bufferIndex: Int?
     ) async -> Bool {
         // While its caller waits, a value queues for the connections. Refusing it would mark all replicas as stale after a short burst.
@@ -112,6 +115,9 @@ package final class ReplicaWriter: Sendable {
             isAbandoned = nil
         }
 
+        // A value beyond the limit is not retried, because nothing would end the retries when its caller returns.
+        let retryDeadline = isAbandoned == nil ? .distantPast : retryDeadline
+
         let (responses, continuation) = AsyncStream.makeStream(of: Bool.self, bufferingPolicy: .bufferingOldest(replicas.count))
         let replicateToAll: @Sendable () async -> Void = { [self] in
             await withTaskGroup(of: Void.self) { group in
@@ -123,6 +129,7 @@ package final class ReplicaWriter: Sendable {
                             stamp: stamp,
                             to: replica,
                             within: timeout,
+                            retryingUntil: retryDeadline,
                             isAbandoned: isAbandoned
                         )
                         continuation.yield(isConfirmed)
@@ -158,17 +165,20 @@ package final class ReplicaWriter: Sendable {
         stamp: Stamp,
         to replica: PeerID,
         within timeout: Duration,
-        retryingUntil retryDeadline: MonotonicTime = .distantPast,
+        retryingUntil retryDeadline: MonotonicTime,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Bool {
         let message = cache.message(.replicate(stamp), key: key.bytes, content: content)
         var response = await cluster.call(replica, message, timeout: RequestTimeout(timeout), isAbandoned: isAbandoned)
         while isNotReadyYet(replica, response), ClusterClock.monotonicNow < retryDeadline {
-            try? await ClusterClock.sleep(for: Self.retryDelay)
-            guard !Task.isCancelled, otherReplicas(key.hash).contains(replica) else { break }
+            try? await ClusterClock.sleep(for: content.large == nil ? Self.retryDelay : Self.largeRetryDelay)
+            let hasCallerLeft = Task.isCancelled || isAbandoned?() == true
+            guard !hasCallerLeft, !cluster.tasks.isStopped, otherReplicas(key.hash).contains(replica) else { break }
             // If this owner may have been replaced, a newer write of its successor could count as a confirmation.
             guard replicator.lease.allowsWrites else { break }
-            response = await cluster.call(replica, message, timeout: RequestTimeout(cluster.makeDeadline(at: retryDeadline)))
+            guard cluster.directory.connection(to: replica) != nil else { continue }
+            let remaining = RequestTimeout(cluster.makeDeadline(at: retryDeadline))
+            response = await cluster.call(replica, message, timeout: remaining, isAbandoned: isAbandoned)
         }
         switch response {
         // A small write may still arrive, so let ``ReplicationTracker`` verify its delivery. This does not work for a large write, because

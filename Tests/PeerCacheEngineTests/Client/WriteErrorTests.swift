@@ -200,7 +200,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func writeWaitsForAReplicaThatAdoptsItsSlotLate() async throws {
+    @Test(arguments: [1, 300_000]) func writeWaitsForAReplicaThatAdoptsItsSlotLate(byteCount: Int) async throws {
         let attemptCount = Lock(0)
         let script: ScriptedPeer.Script = { kind in
             guard kind == .replicate else { return .ok }
@@ -208,11 +208,11 @@ import PeerCacheTestTraits
             return earlierAttempts < 2 ? .notReplica : .ok
         }
         try await withRunningPeer(testConfiguration()) { peer in
-            let cache = peer.cache("counters", key: Int.self, value: Int.self, options: .cacheOnly())
+            let cache = peer.cache("uploads", key: Int.self, value: [UInt8].self, options: .cacheOnly())
             try await ScriptedPeer.join(peer, weight: 1, script: script) { replica, _ in
                 try await eventually("the replica is placed") { peer.cluster.routing.placement.members.count == 2 }
                 let key = try #require((0..<100).first { peer.cluster.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) })
-                try await cache.set(key, 1)
+                try await cache.set(key, [UInt8](repeating: 1, count: byteCount))
                 #expect(replica.count(of: .replicate) == 3)
             }
         }
