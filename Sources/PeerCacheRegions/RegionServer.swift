@@ -63,8 +63,9 @@ package struct RegionServer: Plugin {
         let wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
             // Keep a value that is identical to the sender's. A digest of zero means that the sender has no value.
-            if valueDigest != 0, cache.entries.storedValue(key).map(digest) == valueDigest {
-                respond(reply, cache, key, at: cache.entries.knownStamp(key), wasWritten: wasWritten)
+            if valueDigest != 0, let kept = cache.entries.storedValue(key), digest(of: kept) == valueDigest {
+                let stamp = kept.stamp
+                callers.start(reply) { await keep(key, of: cache, at: stamp, reply: reply, wasWritten: wasWritten) }
                 return
             }
         } else {
@@ -85,17 +86,24 @@ package struct RegionServer: Plugin {
             if seen > .zero {
                 write.content = content
                 write.versionedValue = VersionedValue(found: nil, latestKnownStamp: seen)
-            } else {
-                // The sender keeps no journal, so it must retry until a replica has the removal too.
-                write.ackedByMin = 2
             }
             await apply(write, to: key, of: cache, reply: reply, wasWritten: wasWritten)
-            cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
         }
     }
 
+    /// Acknowledges an invalidation that leaves the local value in place. The replicas may still have an older value.
+    private func keep(_ key: HashedKey, of cache: UntypedCache, at stamp: Stamp, reply: Reply, wasWritten: Bool) async {
+        guard await cache.owner.removeAtReplicas(key, through: stamp.predecessor) else {
+            reply.send(.timedOut())
+            return
+        }
+        respond(reply, cache, key, at: stamp, wasWritten: wasWritten)
+    }
+
     private func apply(_ write: KeyOwner.Write, to key: HashedKey, of cache: UntypedCache, reply: Reply, wasWritten: Bool) async {
-        guard let stored = try? await cache.owner.write(write, to: key) else {
+        let stored = try? await cache.owner.write(write, to: key)
+        cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
+        guard let stored else {
             reply.send(.timedOut())
             return
         }
@@ -104,6 +112,13 @@ package struct RegionServer: Plugin {
             reply.send(cluster.notOwner)
         case .conflict:
             reply.reject(.conflict)
+        // The sender keeps no journal, so it must retry until a replica has the removal too.
+        case .ok where write.content.isRemoval && !stored.isReplicated:
+            guard await cache.owner.removeAtReplicas(key, through: stored.stamp) else {
+                reply.send(.timedOut())
+                return
+            }
+            respond(reply, cache, key, at: stored.stamp, wasWritten: wasWritten)
         default:
             respond(reply, cache, key, at: stored.stamp, wasWritten: wasWritten)
         }

@@ -285,7 +285,8 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func invalidationIsSentAgainIfItsReceiverDiesBeforeReplicatingIt() async throws {
+    @Test(arguments: [false, true])
+    func invalidationIsSentAgainIfItsReceiverDiesBeforeReplicatingIt(receiverHasNewValue: Bool) async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<50)
             try await regions.expect(regions.us, 0..<50, "old")
@@ -298,7 +299,13 @@ import PeerCacheTestTraits
             replica.partition(from: [owner.address].compactMap(\.self))
 
             regions.rows.write("new", to: 0..<50)
-            try await regions.caches(regions.eu)[0].remove(key)
+            if receiverHasNewValue {
+                let id = descriptor.id(descriptor.hash(key.keyBytes))
+                key.keyBytes.withUnsafeBytes { _ = owner.engine.store.drop(id, $0.bytes) }
+                owner.engine.coherence.near.removeAll()
+                #expect(try await regions.cache(owner).get(key) == "new")
+            }
+            try await regions.caches(regions.eu)[0].set(key, "new")
             // This is long enough for the owner to respond, and too short for the replica to take over.
             try await ClusterClock.sleep(for: .milliseconds(400))
             try await regions.us.kill(owner)

@@ -15,8 +15,6 @@ extension KeyOwner {
         package var olderThan: Stamp?
         /// Whether other regions are not notified. This applies to a write from another region, because that region notifies all others.
         package var staysInRegion = false
-        /// How many peers must have the write, even if the cache's `ackedBy` is lower.
-        package var ackedByMin = 1
 
         /// Whether the caller is in this process.
         var isCallerLocal: Bool { writeLimit == nil }
@@ -43,6 +41,8 @@ extension KeyOwner {
         package var stamp = Stamp.zero
         /// The key's replicas, apart from this peer.
         var others: [PeerID] = []
+        /// Whether a replica has confirmed the write.
+        package var isReplicated = false
 
         package var status: ResponseStatus {
             switch step {

@@ -16,7 +16,7 @@ extension KeyOwner {
                 writes.replication.endWrite(bufferIndex)
             }
         }
-        let stored = await updateQueue.write(
+        var stored = await updateQueue.write(
             key.bytes,
             updateLock: write.versionedValue?.updateLock,
             until: deadline?.time ?? .distantFuture
@@ -42,6 +42,7 @@ extension KeyOwner {
                 keepTracking(write, to: key, stored, bufferIndex: bufferIndex)
             }
             try checkLease(unchangedSince: generation)
+            stored.isReplicated = isConfirmed
         }
 
         if let bufferIndex = bufferIndex.take() {
@@ -91,6 +92,27 @@ extension KeyOwner {
             retryingUntil: retryDeadline,
             ending: trackedWrite
         )
+    }
+
+    /// Makes the key's replicas remove any entry up to `stamp`, and returns whether one of them confirmed that in time. A crash of this
+    /// owner then cannot bring such an entry back. Newer entries stay.
+    package func removeAtReplicas(_ key: HashedKey, through stamp: Stamp) async -> Bool {
+        let lease = replicator.lease
+        let generation = lease.generation
+        let others = replicaWriter.otherReplicas(key.hash)
+        guard !others.isEmpty else { return true }
+
+        let timeout = cluster.requestTimeout
+        let isConfirmed = await replicaWriter.replicateAndWait(
+            .tombstone(),
+            of: key,
+            stamp: stamp,
+            by: 1,
+            of: others,
+            within: timeout,
+            retryingUntil: ClusterClock.monotonicNow + TimeSpan(timeout)
+        )
+        return isConfirmed && OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld)
     }
 
     /// Has the ``ReplicationTracker`` verify a write's delivery, and journals the write if its caller is in this process.
@@ -190,7 +212,7 @@ extension KeyOwner {
         // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
         // comparison would fail needlessly whenever an eviction raises the watermark.
         let expected = holdsKeyLock ? nil : write.versionedValue?.latestKnownStamp
-        return OwnerWrite(ackedBy: max(cache.ackedBy, write.ackedByMin), isCallerLocal: write.isCallerLocal, expectedStamp: expected)
+        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.isCallerLocal, expectedStamp: expected)
     }
 
     /// Returns whether another transaction has locked the key, or the key lock that the write held has expired.
