@@ -47,16 +47,21 @@ import Testing
             store.drop(key(number, in: cache).id, key(number, in: cache).bytes)
         }
 
-        var exchange: SlotExchange {
-            get throws {
-                let me = PeerID(high: 1, low: 1)
-                let secret = try #require(HashSecret([UInt8](repeating: 7, count: HashSecret.byteCount)))
-                let caches = [sessions, products].map {
-                    SlotExchange.Cache(index: $0, name: [UInt8($0.value)], copies: 1, isReloadable: false, secret: secret)
-                }
-                let placement = try Placement.build(members: [PlacementMember(id: me)], digest: 1, ranks: 1)
-                return SlotExchange(store: store, me: me, placement: placement, caches: caches, now: StoreFixture.now) { _ in true }
+        func exchange(quorumSizes: QuorumSizes? = nil) throws -> SlotExchange {
+            let me = PeerID(high: 1, low: 1)
+            let secret = try #require(HashSecret([UInt8](repeating: 7, count: HashSecret.byteCount)))
+            let caches = [sessions, products].map {
+                SlotExchange.Cache(
+                    index: $0,
+                    name: [UInt8($0.value)],
+                    copies: 1,
+                    quorumSizes: quorumSizes,
+                    isReloadable: false,
+                    secret: secret
+                )
             }
+            let placement = try Placement.build(members: [PlacementMember(id: me)], digest: 1, ranks: 1)
+            return SlotExchange(store: store, me: me, placement: placement, caches: caches, now: StoreFixture.now) { _ in true }
         }
     }
 
@@ -75,14 +80,31 @@ import Testing
         source.apply(1, in: source.products, at: 100)
         #expect(source.drop(1, in: source.products))
         let request = PullRequest(slots: [slot], bucket: 0)
-        let exchange = try target.exchange
-        let page = try #require(try source.exchange.transferBatch(request, withExpired: true))
+        let exchange = try target.exchange()
+        let page = try #require(try source.exchange().transferBatch(request, withExpired: true))
         #expect(
             page.withUnsafeBytes { exchange.apply($0, request: request, modes: [slot: .replace(keepingSince: .max)]) }?.finishedSlotCount
                 == 1
         )
         #expect(target.apply(1, in: target.products, at: 50) == .discarded)
         #expect(target.apply(1, in: target.sessions, at: 50) == .stored)
+    }
+
+    @Test(arguments: [false, true]) func voterTrustsOnlyTheWatermarksOfStrictCaches(isStrictAtSource: Bool) throws {
+        let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
+        let source = try Shop()
+        source.apply(1, in: source.products, at: 100)
+        #expect(source.drop(1, in: source.products))
+        let request = PullRequest(slots: [source.key(1, in: source.products).id.slot], bucket: 0)
+        let sender = try source.exchange(quorumSizes: isStrictAtSource ? sizes : nil)
+        let batch = try #require(sender.transferBatch(request, withExpired: true))
+
+        let voter = try Shop()
+        let receiver = try voter.exchange(quorumSizes: sizes)
+        let result = batch.withUnsafeBytes { receiver.apply($0, request: request, quorumSizes: sizes) }
+        #expect(result?.finishedSlotCount == 1)
+        #expect(voter.apply(1, in: voter.products, at: 50) == .discarded)
+        #expect(voter.apply(1, in: voter.sessions, at: 50) == (isStrictAtSource ? .stored : .discarded))
     }
 
     /// A cache is registered in the store shortly before the voter can find it by name.

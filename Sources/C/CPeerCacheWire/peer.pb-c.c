@@ -1691,7 +1691,7 @@ const ProtobufCMessageDescriptor peercache__pull__descriptor =
   (ProtobufCMessageInit) peercache__pull__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[5] =
+static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[6] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1753,18 +1753,30 @@ static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Peercache__TransferBatch, n_strict_watermarks),
+    offsetof(Peercache__TransferBatch, strict_watermarks),
+    &peercache__cache_watermark__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__transfer_batch__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor peercache__transfer_batch__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__TransferBatch),
-  5,
+  6,
   peercache__transfer_batch__field_descriptors,
   NULL, /* CODE_SIZE */
   1,  peercache__transfer_batch__number_ranges,

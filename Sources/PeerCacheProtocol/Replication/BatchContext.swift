@@ -68,7 +68,9 @@ package struct BatchContext {
     /// Returns each cache's upper bound on the watermarks of all buckets in the batch.
     func watermarkLimits(_ bucket: PayloadDecoder.Bucket) -> [CacheIndex: Stamp] {
         var limits: [CacheIndex: Stamp] = [:]
-        for (name, stamp) in bucket.watermarks {
+        // The sender may have a primary-backup cache of the same name, whose watermark does not cover the sender's votes.
+        let watermarks = evictsUnknownCaches ? bucket.strictWatermarks : bucket.watermarks
+        for (name, stamp) in watermarks {
             if let index = cache(name) {
                 limits[index] = stamp
             }

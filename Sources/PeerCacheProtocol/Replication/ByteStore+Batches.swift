@@ -20,6 +20,7 @@ extension ByteStore {
         now: Tick,
         withExpired: Bool = false,
         since: ClockReading = .zero,
+        isStrict: (CacheIndex) -> Bool = { _ in false },
         name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
         var batch = BatchBuilder()
@@ -28,12 +29,24 @@ extension ByteStore {
         // Read the per-cache watermarks last, so that they cover any entry that was dropped while the batch was being built. The watermarks
         // are sent only if the requester asked for expired values.
         var watermarks: [([UInt8], Stamp)] = []
+        var strictWatermarks: [([UInt8], Stamp)] = []
         if withExpired, batch.hasWatermarks {
             // The batch may also contain some buckets of the first unfinished slot.
             let includedSlots = request.slots.prefix(end.finishedSlotCount + 1)
-            watermarks = cacheWatermarks(of: includedSlots).map { (name($0.cache), $0.stamp) }
+            for (cache, stamp) in cacheWatermarks(of: includedSlots) {
+                if isStrict(cache) {
+                    strictWatermarks.append((name(cache), stamp))
+                } else {
+                    watermarks.append((name(cache), stamp))
+                }
+            }
         }
-        return batch.finish(finishedSlotCount: end.finishedSlotCount, nextBucket: end.nextBucket, watermarks: watermarks)
+        return batch.finish(
+            finishedSlotCount: end.finishedSlotCount,
+            nextBucket: end.nextBucket,
+            watermarks: watermarks,
+            strictWatermarks: strictWatermarks
+        )
     }
 
     /// Adds buckets until the batch is full or the request is complete. Returns `nil` if the store lacks the first requested slot.

@@ -62,6 +62,10 @@ package struct SlotExchange {
         return placement.rank(of: member, in: slot) < copies
     }
 
+    private func isStrict(_ cache: CacheIndex) -> Bool {
+        byIndex[cache]?.quorumSizes != nil
+    }
+
     // MARK: Reports
 
     /// The stamp of each cache's latest `removeAll`. Report and seal responses include them, in case the requester missed a `removeAll`.
@@ -85,7 +89,7 @@ package struct SlotExchange {
 
     /// Builds a transfer batch. Returns `nil` if the store does not have the first slot.
     package func transferBatch(_ request: PullRequest, withExpired: Bool, since: ClockReading = .zero) -> [UInt8]? {
-        store.transferBatch(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
+        store.transferBatch(request, now: now, withExpired: withExpired, since: since, isStrict: isStrict) { byIndex[$0]?.name ?? [] }
     }
 
     /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed.
@@ -140,7 +144,7 @@ package struct SlotExchange {
             guard let cache = byIndex[index] else { return false }
             return coverage.includesCache(copies: cache.copies, ackedBy: cache.ackedBy)
         }
-        context.isStrict = { index in byIndex[index]?.quorumSizes != nil }
+        context.isStrict = isStrict
         return context
     }
 

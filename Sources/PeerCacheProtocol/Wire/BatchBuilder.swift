@@ -122,13 +122,21 @@ package struct BatchBuilder: ~Copyable {
     ///   - finishedSlotCount: The number of finished slots.
     ///   - nextBucket: The bucket at which the first unfinished slot continues.
     ///   - watermarks: Per-cache watermarks. The receiver uses the lower of a cache's watermark and the bucket's watermark.
-    package consuming func finish(finishedSlotCount: Int, nextBucket: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
+    ///   - strictWatermarks: The same for strict caches.
+    package consuming func finish(
+        finishedSlotCount: Int,
+        nextBucket: Int,
+        watermarks: [(cache: [UInt8], stamp: Stamp)] = [],
+        strictWatermarks: [(cache: [UInt8], stamp: Stamp)] = []
+    ) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] message, arena in
             message.slots = UInt32(finishedSlotCount)
             message.next = UInt32(nextBucket)
             (message.n_caches, message.caches) = arena.repeated(cacheNames.map { arena.data($0) })
             (message.n_watermarks, message.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
+            let strictMessages = PayloadEncoder.cacheWatermarks(strictWatermarks, arena)
+            (message.n_strict_watermarks, message.strict_watermarks) = arena.messages(strictMessages)
         }
         return head + bytes
     }

@@ -14,6 +14,8 @@ package enum PayloadDecoder {
         package var cacheWatermarks: [(cache: Int, stamp: Stamp)] = []
         /// For each named cache, an upper bound on ``watermark``. All buckets of a batch have the same list.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+        /// Like ``watermarks``, for the caches that are strict at the sender.
+        package var strictWatermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
     /// Unpacks a message into a temporary arena. Its pointers are valid only while `body` runs.
@@ -40,10 +42,15 @@ package enum PayloadDecoder {
             let cacheNames = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
             try cacheWatermarks(message.watermarks, message.n_watermarks) { cache, stamp in watermarks.append((cache, stamp)) }
+            var strictWatermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+            try cacheWatermarks(message.strict_watermarks, message.n_strict_watermarks) { cache, stamp in
+                strictWatermarks.append((cache, stamp))
+            }
 
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 var bucket = try bucket(raw, cacheCount: cacheNames.count)
                 bucket.watermarks = watermarks
+                bucket.strictWatermarks = strictWatermarks
                 body(bucket, cacheNames)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }

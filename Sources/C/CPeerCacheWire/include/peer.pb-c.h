@@ -294,10 +294,12 @@ struct  Peercache__TransferBatch
   uint32_t next;
   size_t n_watermarks;
   Peercache__CacheWatermark **watermarks;
+  size_t n_strict_watermarks;
+  Peercache__CacheWatermark **strict_watermarks;
 };
 #define PEERCACHE__TRANSFER_BATCH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__transfer_batch__descriptor) \
-    , 0,NULL, 0,NULL, 0, 0, 0,NULL }
+    , 0,NULL, 0,NULL, 0, 0, 0,NULL, 0,NULL }
 
 
 struct  Peercache__Bucket
