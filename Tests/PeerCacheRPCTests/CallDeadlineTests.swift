@@ -309,6 +309,23 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func sessionReadDoesNotFallBackOnAReplicaOfASlowOwner() async throws {
+        try await withRunningPeer(testConfiguration()) { peer in
+            let sessions = SessionStore(peer, options: .sessions(ttl: .hours(1)))
+            let cache = try #require(peer.engine.caches["sessions"]).descriptor
+            let ids = (0..<20).map { "session-\($0)" }
+            for id in ids {
+                try await sessions.set(id, "removed at the owner")
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: { request, _ in request.kind == .get }) { _, _ in
+                try await eventually("the owner is placed") { peer.cluster.routing.placement.members.count == 2 }
+                let id = try #require(ids.first { !peer.cluster.routing.isOwned(cache.hash(SessionKeys($0).hashed)) })
+                let error = try await expectError(.peerUnreachable) { _ = try await sessions.entry(id) }
+                #expect(error?.description.contains("did not answer within requestTimeout") == true)
+            }
+        }
+    }
+
     // MARK: Transactions
 
     private static func respond(to id: UInt64, on connection: PeerConnection, with value: ByteBuffer) {

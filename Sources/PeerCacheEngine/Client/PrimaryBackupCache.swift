@@ -131,7 +131,11 @@ package final class PrimaryBackupCache: Consistency {
         let loader = intent.requestedLoader(in: cache)
         let callTimeout = timeout(for: intent, deadline)
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
+        let sentAt = intent.loadedBy == .nobody ? ClusterClock.monotonicNow : nil
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
+        if let sentAt, case .unanswered(.timedOut) = response {
+            try failIfMerelySlow(owner, askedAt: sentAt, deadline)
+        }
         statistics.history.record(key.hash, ifMissed: response)
         switch response {
         case .value(var found, let nearNumber, _):
@@ -155,16 +159,20 @@ package final class PrimaryBackupCache: Consistency {
 
     /// Returns how long a read waits for the key's owner.
     private func timeout(for intent: ReadIntent, _ deadline: Deadline) -> RequestTimeout {
-        if intent.loadedBy == .nobody {
-            return RequestTimeout(deadline)
-        }
         // Even if this peer cannot load the key, the owner may be waiting for its own loader or for another caller's `getOrLoad`. So allow
         // the full load timeout. The shorter deadline then applies only if the owner becomes unresponsive.
-        var timeout = cache.remoteLoadTimeout
+        var timeout = intent.loadedBy == .nobody ? RequestTimeout(deadline) : cache.remoteLoadTimeout
         if !intent.canLoad(in: cache) {
             timeout.silenceDeadline = deadline.time
         }
         return timeout
+    }
+
+    /// Ends a read whose owner is responsive but has missed the deadline. A replica could lack a write that this owner has acknowledged.
+    private func failIfMerelySlow(_ owner: PeerID, askedAt: MonotonicTime, _ deadline: Deadline) throws {
+        guard ClusterClock.monotonicNow >= deadline.time else { return }
+        guard let connection = cluster.directory.connection(to: owner), connection.lastReceivedAt > askedAt else { return }
+        throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": the key's owner did not answer within requestTimeout.")
     }
 
     /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
