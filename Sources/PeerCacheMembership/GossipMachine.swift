@@ -100,7 +100,7 @@ package struct GossipMachine: Sendable {
     var discoveryRespondedAt: Instant?
     /// When this peer began to look for its cluster.
     var joinedAt = Instant.zero
-    /// When the search timeout began: at the join, or when a discovery result arrived for which the search was waiting.
+    /// When the search timeout began: at the join, or when a wait for discovery brought a result or a first member.
     var searchStartedAt = Instant.zero
     var firstContactAt: Instant?
     /// When this peer last dialled a process that may have the same origin tag.

@@ -92,6 +92,19 @@ import PeerCacheTestTraits
         #expect(!bench.machine.isSearching, "repeated results do not prolong the search")
     }
 
+    @Test func waitingPeerKeepsSearchingIfAnotherNewcomerDialsIt() throws {
+        let bench = try GossipBench()
+        var newcomer = GossipBench.record(7)
+        newcomer.started = bench.now.reading
+        _ = bench.handle(.discovered([], failed: true))
+        _ = bench.advance(by: .seconds(20))
+        _ = bench.accept(newcomer)
+        #expect(bench.machine.isSearching)
+
+        _ = bench.advance(by: .seconds(11), answering: [7])
+        #expect(!bench.machine.isSearching)
+    }
+
     /// The first peer of a cluster starts before the cluster's DNS name exists. A new name takes time to propagate, so an unknown name does
     /// not prove that there are no other peers. The peer therefore waits before it assumes that it is alone.
     @Test func peerIsAloneAfterNamesStayUnknown() throws {
