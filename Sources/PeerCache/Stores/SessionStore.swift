@@ -168,9 +168,7 @@ public struct SessionStore: Sendable {
                 try await Deadline.limit(to: markerDeadline) { try await storeMarker(keys, ttl: lifetime) }
             } catch {
                 // Do not delay the logout any further. It is repeated below, because `writeBack` can undo it until the marker is stored.
-                // Retry the marker even if this fails, because another logout may no longer find the session.
-                try? await removeSession(keys)
-                try Task.checkCancellation()
+                try await removeSessionBeforeMarker(keys)
                 await retryMarker(keys, ttl: lifetime)
             }
         }
@@ -196,6 +194,14 @@ public struct SessionStore: Sendable {
             try await storeMarker(keys, ttl: ttl)
         } catch {
             markerFailureLog.warn(of: error, in: cache)
+        }
+    }
+
+    private func removeSessionBeforeMarker(_ keys: SessionKeys) async throws {
+        do {
+            try await removeSession(keys)
+        } catch let error as PeerCacheError where error.code == .indeterminate {
+            // Continue with the marker. A repeated logout may not find the session any more, and would then store none.
         }
     }
 
