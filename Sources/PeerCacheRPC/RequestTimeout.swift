@@ -1,7 +1,7 @@
 /// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
 package struct RequestTimeout: Sendable {
     /// The minimum timeout. Without it, a write sent just before the deadline could time out immediately, with an unknown outcome.
-    private static var minimum: TimeSpan { .milliseconds(250) }
+    package static var minimum: TimeSpan { .milliseconds(250) }
 
     /// The timeout, unless the deadline comes first.
     package let timeSpan: TimeSpan

@@ -305,12 +305,23 @@ import PeerCacheTestTraits
             let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
             try? await call.run(on: sessions)
             let longestTimeout = try #require(timeouts.withLock { $0.max() })
-            #expect(longestTimeout <= .seconds(1))
+            #expect(longestTimeout <= .milliseconds(1_250), "the deadline, and the time to notice an unresponsive owner")
         }
     }
 
-    @Test func sessionReadDoesNotFallBackOnAReplicaOfASlowOwner() async throws {
-        try await withRunningPeer(testConfiguration()) { peer in
+    @Test func sessionIDDoesNotCountAsUnusedBecauseItsOwnerIsSlow() async throws {
+        try await withScriptedOwner { request, _, _ in
+            request.kind == .get
+        } _: { peer, _, owner in
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            try await expectError(.peerUnreachable) { _ = try await sessions.setIfAbsent("id", 1) }
+            #expect(owner.count(of: .readForUpdate) == 0)
+        }
+    }
+
+    @Test(arguments: [Duration.milliseconds(200), .seconds(2)])
+    func sessionReadDoesNotFallBackOnAReplicaOfASlowOwner(requestTimeout: Duration) async throws {
+        try await withRunningPeer(testConfiguration { $0.requestTimeout = requestTimeout }) { peer in
             let sessions = SessionStore(peer, options: .sessions(ttl: .hours(1)))
             let cache = try #require(peer.engine.caches["sessions"]).descriptor
             let ids = (0..<20).map { "session-\($0)" }
@@ -321,7 +332,7 @@ import PeerCacheTestTraits
                 try await eventually("the owner is placed") { peer.cluster.routing.placement.members.count == 2 }
                 let id = try #require(ids.first { !peer.cluster.routing.isOwned(cache.hash(SessionKeys($0).hashed)) })
                 let error = try await expectError(.peerUnreachable) { _ = try await sessions.entry(id) }
-                #expect(error?.description.contains("did not answer within requestTimeout") == true)
+                #expect(error?.underlying is SlowOwnerError)
             }
         }
     }

@@ -14,8 +14,9 @@ internal import PeerCacheEngine
 /// Sessions are stored as JSON. Every read goes to the key's owner, so a logout is immediately visible on all instances. A session ID is a
 /// credential, so the cache stores its SHA-256 hash, and it never appears in logs or on the admin page.
 ///
-/// The methods throw the errors of ``Cache``. If none of the peers that could have a session responds, reads throw `.peerUnreachable`, so
-/// that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws `.keyTooLong`.
+/// The methods throw the errors of ``Cache``. If a session's owner is too slow, or none of its replicas responds, reads throw
+/// `.peerUnreachable`, so that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws
+/// `.keyTooLong`.
 public struct SessionStore: Sendable {
     private static let markerTTLMax = Duration.seconds(600)
     /// The number of random 64-bit words in a session ID.
@@ -264,6 +265,8 @@ public struct SessionStore: Sendable {
     private func hasValue(_ key: [UInt8]) async throws -> Bool {
         do {
             return try await read(key) != nil
+        } catch let error as PeerCacheError where error.underlying is SlowOwnerError {
+            throw error
         } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
         }

@@ -1,6 +1,9 @@
 /// The caller's side of a primary-backup cache, in which a key's owner serves its reads and orders its writes
 /// (`protocol.md, "Primary-backup caches"`). The ``KeyRouter`` finds the owner. If that is this peer, the ``KeyOwner`` is called directly.
 package final class PrimaryBackupCache: Consistency {
+    /// How long after a read's deadline the connection may need to find that the owner is unresponsive.
+    private static let silenceDetectionTime = Duration.milliseconds(250)
+
     let cluster: Cluster
     let cache: CacheDescriptor
     let store: ByteStore
@@ -129,12 +132,18 @@ package final class PrimaryBackupCache: Consistency {
         _ deadline: Deadline
     ) async throws -> KeyRouter.Attempt<ReadOutcome> {
         let loader = intent.requestedLoader(in: cache)
-        let callTimeout = timeout(for: intent, deadline)
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
-        let sentAt = intent.loadedBy == .nobody ? ClusterClock.monotonicNow : nil
-        let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
-        if let sentAt, case .unanswered(.timedOut) = response {
-            try failIfMerelySlow(owner, askedAt: sentAt, deadline)
+        let response: Response
+        if intent.loadedBy == .nobody {
+            response = try await send(message, to: owner, endingAt: deadline)
+        } else {
+            // An owner without a loader may still be slow, because it can be waiting for another caller's `getOrLoad`. So allow the full
+            // load timeout. The shorter request deadline applies only if the owner becomes unresponsive.
+            var callTimeout = cache.remoteLoadTimeout
+            if loader == .owner {
+                callTimeout.silenceDeadline = deadline.time
+            }
+            response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         }
         statistics.history.record(key.hash, ifMissed: response)
         switch response {
@@ -157,22 +166,20 @@ package final class PrimaryBackupCache: Consistency {
         }
     }
 
-    /// Returns how long a read waits for the key's owner.
-    private func timeout(for intent: ReadIntent, _ deadline: Deadline) -> RequestTimeout {
-        // Even if this peer cannot load the key, the owner may be waiting for its own loader or for another caller's `getOrLoad`. So allow
-        // the full load timeout. The shorter deadline then applies only if the owner becomes unresponsive.
-        var timeout = intent.loadedBy == .nobody ? RequestTimeout(deadline) : cache.remoteLoadTimeout
-        if !intent.canLoad(in: cache) {
-            timeout.silenceDeadline = deadline.time
-        }
-        return timeout
-    }
+    /// Sends a read that no load can delay. The request times out at the deadline if the owner is unresponsive, as any read does.
+    /// - Throws: An error caused by ``SlowOwnerError`` if a responsive owner has still not answered shortly afterwards.
+    private func send(_ message: Message, to owner: PeerID, endingAt deadline: Deadline) async throws -> Response {
+        let sentAt = ClusterClock.monotonicNow
+        let remaining = max(deadline.time - sentAt, RequestTimeout.minimum)
+        var timeout = RequestTimeout(remaining.duration + Self.silenceDetectionTime)
+        timeout.silenceDeadline = deadline.time
 
-    /// Ends a read whose owner is responsive but has missed the deadline. A replica could lack a write that this owner has acknowledged.
-    private func failIfMerelySlow(_ owner: PeerID, askedAt: MonotonicTime, _ deadline: Deadline) throws {
-        guard ClusterClock.monotonicNow >= deadline.time else { return }
-        guard let connection = cluster.directory.connection(to: owner), connection.lastReceivedAt > askedAt else { return }
-        throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": the key's owner did not answer within requestTimeout.")
+        let response = await cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true)
+        if case .unanswered(.timedOut) = response, ClusterClock.monotonicNow - sentAt >= timeout.timeSpan {
+            let cause = SlowOwnerError()
+            throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(cause).", underlying: cause)
+        }
+        return response
     }
 
     /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
