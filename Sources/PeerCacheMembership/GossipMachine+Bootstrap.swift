@@ -50,7 +50,7 @@ extension GossipMachine {
     }
 
     private var hasAddressesToTry: Bool {
-        guard now - searchStartedAt < configuration.searchTimeout else { return false }
+        guard now < searchEndsAt else { return false }
         guard hasDiscovered else { return true }
         return seeds.values.contains { !$0.isKnown && !$0.isTried }
     }

@@ -29,7 +29,7 @@ extension GossipMachine {
         guard stage == .idle else { return }
         stage = .joined
         joinedAt = now
-        searchStartedAt = now
+        searchEndsAt = now + configuration.searchTimeout
         resolveAt = now
         retryAt = now + random.jittered(configuration.retryEvery)
     }

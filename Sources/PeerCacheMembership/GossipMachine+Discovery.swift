@@ -23,7 +23,7 @@ extension GossipMachine {
         // A late result needs the full search time too. Otherwise, this peer would serve before it has tried the addresses.
         let hasFirstAddresses = seeds.isEmpty && !addresses.isEmpty
         if isWaitingForDiscovery, !failed || hasFirstAddresses {
-            searchStartedAt = now
+            searchEndsAt = now + configuration.searchTimeout
         }
         if !failed {
             hasDiscovered = true
@@ -44,7 +44,7 @@ extension GossipMachine {
 
     /// Whether this peer is starting up and still lacks a discovery result that it can rely on.
     private var needsEarlyLookup: Bool {
-        guard hasDiscovered else { return now - searchStartedAt < configuration.searchTimeout }
+        guard hasDiscovered else { return now < searchEndsAt }
         // Do not use `bootstrapStatus` here, because it returns `.searching` instead of `.unlisted` while addresses are still being tried.
         return !hadContact && isProbablyUnlisted
     }

@@ -24,9 +24,9 @@ extension GossipMachine {
 
     /// Stores another member's entry. All changes to such entries go through this method.
     mutating func put(_ member: Member, over old: Member?) {
-        // The first member may have been waiting for discovery too, so it needs time to find the cluster.
+        // The first member may have been waiting for discovery too, so it needs time to finish its other dials.
         if !hadContact, isWaitingForDiscovery {
-            searchStartedAt = now
+            searchEndsAt = max(searchEndsAt, now + configuration.dialTimeout)
         }
         store(member, over: old)
         if let old {

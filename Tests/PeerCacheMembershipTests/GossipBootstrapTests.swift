@@ -101,7 +101,7 @@ import PeerCacheTestTraits
         _ = bench.accept(newcomer)
         #expect(bench.machine.isSearching)
 
-        _ = bench.advance(by: .seconds(11), answering: [7])
+        _ = bench.advance(by: .seconds(3), answering: [7])
         #expect(!bench.machine.isSearching)
     }
 
