@@ -175,11 +175,14 @@ package final class PrimaryBackupCache: Consistency {
         timeout.silenceDeadline = deadline.time
 
         let response = await cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true)
-        if case .unanswered(.timedOut) = response, ClusterClock.monotonicNow - sentAt >= timeout.timeSpan {
-            let cause = SlowOwnerError()
-            throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(cause).", underlying: cause)
-        }
-        return response
+        guard case .unanswered(.timedOut) = response, let connection = cluster.directory.connection(to: owner) else { return response }
+
+        // The elapsed time alone is not enough, because this task may have resumed late.
+        let now = ClusterClock.monotonicNow
+        let isOwnerResponsive = now - connection.lastReceivedAt < remaining
+        guard isOwnerResponsive, now - sentAt >= timeout.timeSpan else { return response }
+        let cause = SlowOwnerError()
+        throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(cause).", underlying: cause)
     }
 
     /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
