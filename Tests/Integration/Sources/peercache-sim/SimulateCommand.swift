@@ -55,6 +55,12 @@ struct SimulateCommand: AsyncParsableCommand {
         guard count - 1 <= UInt64.max - seed else {
             throw ValidationError("The last seed is too large. Lower --seed or --count.")
         }
+        if let seconds, seconds <= 0 {
+            throw ValidationError("--seconds must be positive.")
+        }
+        if episode == .regionOutage, let feature, feature != .regions {
+            throw ValidationError("--episode regionOutage needs two regions. Leave out --feature.")
+        }
         guard !trace || count == 1 else {
             throw ValidationError("--trace prints one history. Leave out --count.")
         }
