@@ -34,4 +34,12 @@ import Testing
         #expect(isValid([failure(0...1, .indeterminate), increment(2...3, to: 2)]))
         #expect(!isValid([failure(0...1, .peerUnreachable), increment(2...3, to: 2)]))
     }
+
+    @Test(arguments: [(9_000, [0, 2], false), (10_100, [0, 2], true), (10_100, [0], false), (11_000, [0, 2], false)])
+    func onlyAPairThatWasJustCutOffMayLoseAnIncrement(start: Int, victims: [InstanceNumber], isAllowed: Bool) {
+        var history = HistoryFixture.history(fault: .partition)
+        history.episodes[0].victims = victims
+        let increments = [increment(start...start + 1, to: 1), increment(30_000...30_001, to: 1)]
+        #expect(CounterRules.violations(of: increments, in: history).isEmpty == isAllowed)
+    }
 }

@@ -5,7 +5,7 @@ package enum CallRules {
     /// Covers the load timeouts of three levels of derived values, each of which may wait for two loads.
     private static let loadDurationMax = Duration.seconds(60)
     /// An owner may write for 500 ms after its last contact with a majority.
-    private static let writeLeaseDuration = Duration.milliseconds(550)
+    static let writeLeaseDuration = Duration.milliseconds(550)
     private static let isolatingFaults: [Episode.Kind] = [.partition, .longPartition, .firewall, .failingDiscovery]
 
     /// Returns a description of each broken guarantee.

@@ -28,9 +28,11 @@ package enum CounterRules {
 
     /// Splits the increments at the faults that are allowed to lose a counter, and leaves out the increments during those faults.
     private static func periodsWithoutLoss(_ increments: [Confirmed], in history: History) -> [[Confirmed]] {
+        // A stranded increment has reached only two of the counter's three replicas.
+        let copies = increments.contains { history.mayBeStranded($0.call) } ? 2 : 3
         var periods: [[Confirmed]] = []
-        for increment in increments where !history.mayLoseData(from: increment.call.start, to: increment.call.end) {
-            if let previous = periods.last?.last, !history.mayLoseData(from: previous.call.start, to: increment.call.end) {
+        for increment in increments where !history.mayLoseData(from: increment.call.start, to: increment.call.end, copies: copies) {
+            if let previous = periods.last?.last, !history.mayLoseData(from: previous.call.start, to: increment.call.end, copies: copies) {
                 periods[periods.count - 1].append(increment)
             } else {
                 periods.append([increment])

@@ -97,6 +97,9 @@ package struct Freshness: Sendable {
         if history.mayLoseData(from: write.start, to: read.end, copies: copies) {
             return true
         }
+        if faultTolerance != .strict, history.mayBeStranded(write) {
+            return true
+        }
         return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
     }
 

@@ -35,4 +35,14 @@ package struct History: Sendable {
             return isTooSevere && fault.start <= end && start <= fault.recoveredAt
         }
     }
+
+    /// Whether two instances may have acknowledged a write between them before they noticed that they were cut off. The majority then
+    /// takes over without the write (`FailureReference.md`).
+    func mayBeStranded(_ write: Call) -> Bool {
+        faults.contains { fault in
+            guard fault.kind == .partition, !fault.isBrief, fault.victims.count > 1 else { return false }
+            guard fault.victims.contains(write.instance), write.outcome == .succeeded else { return false }
+            return fault.start <= write.end && write.start <= fault.start + CallRules.writeLeaseDuration
+        }
+    }
 }
