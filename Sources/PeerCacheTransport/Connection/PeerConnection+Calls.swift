@@ -121,7 +121,7 @@ extension PeerConnection {
             if let refusal = register(call, options, in: &state, encode) {
                 return refusal
             }
-            if !sendDirectly(&state) {
+            if !sendDirectly(&state, now: options.sentAt) {
                 needsFlush = state.beginFlush()
             }
             return nil

@@ -22,6 +22,8 @@ extension PeerConnection {
     private static let directCallsMax = 2
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
+    /// If the last sweep is older than this, the event loop is blocked. Direct writes would then make this peer look responsive.
+    private static let sweepAgeMax = TimeSpan.milliseconds(150)
 
     /// Whether the connection is quiet enough for direct writes. Calls that the latest read has answered count too.
     private func hasFewCalls(_ state: borrowing State) -> Bool {
@@ -30,11 +32,11 @@ extension PeerConnection {
 
     /// Writes to the socket from the calling thread if few requests are in flight. This avoids waking the event loop. The caller must hold
     /// the lock, so that frames stay in order. Returns `true` if nothing is left to flush.
-    func sendDirectly(_ state: inout State) -> Bool {
+    func sendDirectly(_ state: inout State, now: MonotonicTime) -> Bool {
         // Older data must go first. Even if no flush is scheduled, `largeValues` may hold chunks that are waiting for the chunk window.
         guard !state.isFlushScheduled, !state.mayHaveBufferedBytes, state.largeValues.isEmpty else { return false }
         guard hasFewCalls(state), state.frames.byteCount <= Self.directBytesMax else { return false }
-        guard let socket = state.directSocket else { return false }
+        guard let socket = state.directSocket, now - state.lastSweptAt <= Self.sweepAgeMax else { return false }
 
         var bytes = takeBlock(&state).sealed()
         let count = bytes.readableBytes

@@ -35,6 +35,8 @@ extension PeerConnection {
         /// Whether this side closed the connection because the peer was not reading.
         var hasTimedOut = false
         var lastReceivedAt: MonotonicTime
+        /// When the event loop last checked for timeouts.
+        var lastSweptAt = ClusterClock.monotonicNow
         var lastProbeAt = MonotonicTime.distantPast
         /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop reads all pending input before it sets this flag.
         /// Otherwise a pause of this process would make the peer look unresponsive.

@@ -11,6 +11,7 @@ extension PeerConnection {
         var isStuck = false
         var hasQueuedProbe = false
         state.withLock { state in
+            state.lastSweptAt = now
             updateResponsiveness(&state, now: now)
             expiredCalls = cancelExpiredCalls(&state, now: now)
             isStuck = hasExceededWriteTimeout(state, now: now)
