@@ -174,7 +174,8 @@ package struct EverywhereMachine: Sendable {
             load.kind != .refresh && now.monotonic - load.start < Self.reloadDelay
         }
         guard loads.count < Self.runningLoadsMax, !hasRecentLoad else { return nil }
-        if awaitedLoad > lastStartedLoad {
+        // Other instances' reloads do not wait for a newcomer that no member knows yet, so it must not show a value of its own.
+        if awaitedLoad > lastStartedLoad, !isSearching(at: now.monotonic) {
             return .reload
         }
 
@@ -202,6 +203,12 @@ package struct EverywhereMachine: Sendable {
         }
         let deadline = searchDeadline ?? .distantFuture
         return now.monotonic - fallbackDelay >= deadline
+    }
+
+    /// Whether this instance is still asking the other members for its first value.
+    private func isSearching(at now: MonotonicTime) -> Bool {
+        guard !hasValue, !hasAskedAllMembers, let searchDeadline else { return false }
+        return now < searchDeadline
     }
 
     private var hasAskedAllMembers: Bool {

@@ -36,4 +36,23 @@ import Testing
         #expect(machine.handleComparison(by: reloader, stamp, digest: 1) == .same(isAcknowledged: false))
         #expect(machine.handleComparison(by: reloader, stamp, digest: 2) == .same(isAcknowledged: true))
     }
+
+    @Test(arguments: [false, true]) func newcomerReloadsOnceItIsKnownOrItsSearchEnds(isAnswered: Bool) {
+        var machine = EverywhereMachine(name: "settings", refreshInterval: .seconds(60))
+        machine.updateMembers(digest: 2) { .init(me: newcomer, others: [reloader], electable: [reloader], digest: 2) }
+        let load = machine.reload()
+        _ = machine.step(now: .zero)
+        machine.answered(by: reloader, .unknownMember, now: .zero)
+        var now = Instant.zero + .seconds(1)
+        _ = machine.step(now: now)
+        #expect(machine.running.isEmpty)
+
+        if isAnswered {
+            machine.answered(by: reloader, .has(.zero), now: now)
+        } else {
+            now = now + .seconds(2)
+        }
+        _ = machine.step(now: now)
+        #expect(machine.running == [load])
+    }
 }
