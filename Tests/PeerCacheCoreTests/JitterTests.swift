@@ -8,7 +8,8 @@ import PeerCacheTestTraits
         let ttl = Duration.seconds(1000)
         let jitter = Jitter(0.1)
         let ttls = (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: ClockReading(rawValue: 7)) }
-        #expect(ttls.allSatisfy { $0 <= ttl && $0 >= .seconds(900) })
+        #expect(ttls.allSatisfy { $0 <= ttl })
+        #expect(ttls.allSatisfy { $0 >= .seconds(900) })
         #expect(ttls.allSatisfy { $0.components.attoseconds % 1_000_000_000_000_000 == 0 }, "requests carry whole milliseconds")
         // The distribution is uniform, so each tenth of the range gets about a tenth of the TTLs.
         for tenth in 0..<10 {
@@ -26,7 +27,8 @@ import PeerCacheTestTraits
         #expect(Jitter.none.shorten(ttl, hash: 1, clock: ClockReading(rawValue: 1)) == ttl)
         for share in [UInt64.max, 1] {
             let shortened = Jitter(scaledFraction: share).shorten(ttl, hash: 1, clock: ClockReading(rawValue: 1))
-            #expect(ttl > .zero ? shortened > .zero && shortened <= ttl : shortened <= .zero)
+            #expect((shortened > .zero) == (ttl > .zero))
+            #expect(shortened <= max(ttl, .zero))
         }
     }
 }

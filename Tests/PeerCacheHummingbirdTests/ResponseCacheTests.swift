@@ -104,7 +104,8 @@ import PeerCacheTestTraits
                 let key = try #require(ResponseCache.key("shop", "/\(page)"))
                 lifetimes.append(.milliseconds(try #require(try await caches[0].pages.explain(key).ttlLeftMilliseconds)))
             }
-            #expect(lifetimes.allSatisfy { $0 > .seconds(400) && $0 <= .seconds(1001) })
+            #expect(lifetimes.allSatisfy { $0 > .seconds(400) })
+            #expect(lifetimes.allSatisfy { $0 <= .seconds(1001) })
             #expect(lifetimes.contains { $0 < .seconds(750) })
             #expect(lifetimes.contains { $0 > .seconds(750) })
         }

@@ -164,7 +164,8 @@ import PeerCacheTestTraits
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_CLUSTER": name]).peerConfiguration.cluster == name)
         #expect(warnings.count == 1, "\(warnings)")
-        #expect(warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") && $0.contains(cause) }, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") }, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains(cause) }, "\(warnings)")
     }
 
     @Test func numericDatabasesValueIsACount() throws {
@@ -192,7 +193,8 @@ import PeerCacheTestTraits
     func sharedSecretIsKeptWithAWarning(text: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_SECRET_FILE": file("\(text)\r\n".utf8)]).secret("secret") == text)
         #expect(warnings.count == 1, "\(warnings)")
-        #expect(warnings.allSatisfy { $0.contains(cause) && !$0.contains(Self.secret) }, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains(cause) }, "\(warnings)")
+        #expect(warnings.allSatisfy { !$0.contains(Self.secret) }, "\(warnings)")
     }
 
     @Test(arguments: [
@@ -246,7 +248,8 @@ import PeerCacheTestTraits
             logger.warning("\(reason.advice)")
         }
         #expect(warnings.count == 6, "\(warnings)")
-        #expect(warnings.allSatisfy { $0.contains("--") && !$0.contains("`") }, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains("--") }, "\(warnings)")
+        #expect(warnings.allSatisfy { !$0.contains("`") }, "\(warnings)")
     }
 }
 #endif

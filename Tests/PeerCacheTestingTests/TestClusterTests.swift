@@ -29,7 +29,8 @@ import PeerCacheTestTraits
 
     @Test func peersShareValuesAndTime() async throws {
         try await withCluster(of: 3) { cluster in
-            #expect(cluster.peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 })
+            #expect(cluster.peers.allSatisfy { $0.readiness.isReady })
+            #expect(cluster.peers.allSatisfy { $0.snapshot().memberCount == 3 })
             let caches = caches(cluster)
             for key in 0..<20 {
                 try await caches[key % 3].set(key, "v")

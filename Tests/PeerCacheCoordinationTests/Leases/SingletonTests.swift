@@ -36,7 +36,8 @@ private final class Job: Sendable {
     func singleton(on peer: CachePeer) -> Singleton {
         peer.singleton(name, requiresMajority: requiresMajority, shutdownTimeout: .zero) { [self] lease in
             let earlier = state.withLock { exchange(&$0, with: $0 + [Run(peer: peer, lease: lease)]) }
-            #expect(earlier.allSatisfy { $0.lease.token < lease.token && (mayOverlap || !$0.isRunning) })
+            #expect(earlier.allSatisfy { $0.lease.token < lease.token })
+            #expect(earlier.allSatisfy { mayOverlap || !$0.isRunning })
             await ChangeSignal().wait { false }
             try await Task { try await ClusterClock.sleep(for: windDown) }.value
             state.withLock { $0[earlier.count].isRunning = false }

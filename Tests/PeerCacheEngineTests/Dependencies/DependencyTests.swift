@@ -817,7 +817,8 @@ import PeerCacheTestTraits
                     try await group.waitForAll()
                 }
             }
-            #expect(counts.withLock { $0.reads > 500 && $0.confirmed > 50 }, "\(counts.withLock { $0 })")
+            #expect(counts.withLock { $0.reads > 500 }, "\(counts.withLock { $0 })")
+            #expect(counts.withLock { $0.confirmed > 50 }, "\(counts.withLock { $0 })")
         }
     }
 }

@@ -59,7 +59,8 @@ import PeerCacheTestTraits
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<500)
             #expect(found.count == 500)
-            #expect(gauges.allSatisfy { $0.peak <= 5 && $0.total > 0 })
+            #expect(gauges.allSatisfy { $0.peak <= 5 })
+            #expect(gauges.allSatisfy { $0.total > 0 })
             #expect(peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRefused == 0 }, "no load was rejected")
         }
     }

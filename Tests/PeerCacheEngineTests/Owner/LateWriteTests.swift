@@ -179,7 +179,8 @@ import PeerCacheTestTraits
             }
             let after = peer.cluster.clock.reading()
             #expect(stamps.withLock { $0.count } == 2)
-            #expect(stamps.withLock { $0.allSatisfy { before <= $0.clock && $0.clock <= after } })
+            #expect(stamps.withLock { $0.allSatisfy { before <= $0.clock } })
+            #expect(stamps.withLock { $0.allSatisfy { $0.clock <= after } })
         }
     }
 }

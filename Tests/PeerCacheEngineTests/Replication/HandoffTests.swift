@@ -236,7 +236,8 @@ import PeerCacheTestTraits
                     _ = peer.cache("strict", key: Int.self, value: String.self, options: options)
                 }
                 try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 } }
-                #expect(Slot.all.allSatisfy { peers[0].engine.store.isStored($0) && peers[1].engine.store.isStored($0) })
+                #expect(Slot.all.allSatisfy { peers[0].engine.store.isStored($0) })
+                #expect(Slot.all.allSatisfy { peers[1].engine.store.isStored($0) })
             }
             var unknown = 0
             for key in 0..<50 {

@@ -67,6 +67,7 @@ import PeerCacheTestTraits
         let bytes = PayloadEncoder.sealAnswer(response, clearWatermarks: [])
         let read = try bytes.withUnsafeBytes { try PayloadDecoder.sealAnswer($0) { _, _ in } }
         #expect(read.lists.map(\.list.votedPlacements) == [[2, 1]])
-        #expect(read.lists.allSatisfy { $0.list.votedAt.count == 2 && $0.list.votedAt == $0.list.votedAt.sorted() })
+        #expect(read.lists.allSatisfy { $0.list.votedAt.count == 2 })
+        #expect(read.lists.allSatisfy { $0.list.votedAt == $0.list.votedAt.sorted() })
     }
 }

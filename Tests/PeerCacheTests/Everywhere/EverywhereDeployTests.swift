@@ -100,7 +100,8 @@ import PeerCacheTestTraits
                     try await new[version % 2].reload()
                 }
                 #expect(old.value.version == version)
-                #expect(new.allSatisfy { $0.value.version == version && $0.value.limit == 7 })
+                #expect(new.allSatisfy { $0.value.version == version })
+                #expect(new.allSatisfy { $0.value.limit == 7 })
             }
             let loads = database.row.withLock { $0.newLoads }
             try await ClusterClock.sleep(for: .milliseconds(500))

@@ -21,7 +21,8 @@ import Testing
                 ids.append(try await stores[0].create(user))
             }
             #expect(Set(ids).count == 30)
-            #expect(ids.allSatisfy { $0.count == 64 && $0.allSatisfy(\.isHexDigit) })
+            #expect(ids.allSatisfy { $0.count == 64 })
+            #expect(ids.allSatisfy { $0.allSatisfy(\.isHexDigit) })
             try await cluster.kill(cluster.peers[0])
             for (user, id) in ids.enumerated() {
                 #expect(try await stores[1 + user % 2].get(id) == user)

@@ -59,7 +59,8 @@ import PeerCacheTestTraits
         #expect(warnings()[0].contains(" \(free + 1) open files"), "\(lines.all)")
         #expect(used < 0.1, "the event loop was busy for \(used) of 1 s")
         let connected = UncheckedBox(try peer.get())
-        #expect(try await RawPeer.blocking { connected.value.write(introduction) && connected.value.readAnswer() })
+        #expect(try await RawPeer.blocking { connected.value.write(introduction) })
+        #expect(try await RawPeer.blocking { connected.value.readAnswer() })
         await bench.stop()
         try await group.shutdownGracefully()
     }

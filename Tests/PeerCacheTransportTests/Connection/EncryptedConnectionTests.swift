@@ -201,7 +201,8 @@ import Testing
             #expect(isCut)
             #expect(bench.handler.requests == 1)
             #expect(bench.transport.counts.framesRefused == 1)
-            #expect(try await eventually { connection.requestsInFlight == 0 && bench.transport.directory.connection(to: id) == nil })
+            #expect(try await eventually { connection.requestsInFlight == 0 })
+            #expect(try await eventually { bench.transport.directory.connection(to: id) == nil })
         }
     }
 }

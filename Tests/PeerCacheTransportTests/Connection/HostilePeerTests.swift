@@ -93,7 +93,8 @@ import Testing
                     return answers
                 }
                 #expect(answers.count == 30)
-                #expect(answers.allSatisfy { $0.value == .ok || $0.value == .overloaded && !$0.key.isMultiple(of: 3) })
+                #expect(answers.allSatisfy { $0.value == .ok || $0.value == .overloaded })
+                #expect(answers.allSatisfy { $0.value == .ok || !$0.key.isMultiple(of: 3) })
                 #expect(answers.values.contains(.overloaded))
                 #expect(answers[1] == .ok)
             }
@@ -189,7 +190,8 @@ import Testing
             // The queue drains, and the connection still works.
             let ping = GossipMessage.ping(sequence: 1, placement: 1, updates: [])
             _ = peer.value.write(SampleFrame.bytes(of: [.gossip(ping), .request(OwnedRequest(kind: .readClock))]))
-            #expect(try await eventually { bench.handler.requests == 1 && connection.gossipQueued == 0 })
+            #expect(try await eventually { bench.handler.requests == 1 })
+            #expect(try await eventually { connection.gossipQueued == 0 })
             #expect(connection.gossipQueuedPeak <= PeerConnection.gossipQueuedMax)
         }
     }

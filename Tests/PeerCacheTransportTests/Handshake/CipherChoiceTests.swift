@@ -21,7 +21,8 @@ import PeerCacheTestTraits
         )
         #expect((exchange.dialerResult?.frameCipher(isDialer: true) != nil) == isEncrypted)
         #expect((exchange.listenerResult?.frameCipher(isDialer: false) != nil) == isEncrypted)
-        #expect((exchange.refusal == .version && exchange.dialerError == .refused(.version)) == !isEncrypted)
+        #expect((exchange.refusal == .version) == !isEncrypted)
+        #expect((exchange.dialerError == .refused(.version)) == !isEncrypted)
     }
 
     /// An attacker on the network removes the offered ciphers, the chosen cipher, or both.
