@@ -20,11 +20,16 @@ extension EverywhereMachine {
 
     /// Another member's last known stamp, and the times of the next requests to it.
     struct MemberState {
+        /// Why a member takes no part in sharing the value.
+        enum Exclusion {
+            case notRegistered
+            case incompatible
+        }
+
         /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
         var knownStamp: Stamp?
         var hasRequestInFlight = false
-        var isUnregistered = false
-        var isIncompatible = false
+        var exclusion: Exclusion?
         /// The number of consecutive requests without a response.
         var failureCount = 0
         /// The earliest time for a retry.
@@ -32,7 +37,7 @@ extension EverywhereMachine {
         /// The time of the next periodic poll.
         var pollAt = MonotonicTime.distantPast
 
-        var isExcluded: Bool { isUnregistered || isIncompatible }
+        var isExcluded: Bool { exclusion != nil }
 
         /// Whether the member is known to have the value with this stamp, or a newer one.
         func hasReached(_ stamp: Stamp) -> Bool {
@@ -42,8 +47,7 @@ extension EverywhereMachine {
 
         /// Clears the exclusion and the backoff, so that the member is contacted again.
         mutating func readmit() {
-            isUnregistered = false
-            isIncompatible = false
+            exclusion = nil
             failureCount = 0
             retryAt = .distantPast
         }

@@ -295,9 +295,9 @@ package struct EverywhereMachine: Sendable {
         case .membersDiffer:
             other.retryAt = retryAt
         case .notRegistered:
-            other.isUnregistered = true
+            other.exclusion = .notRegistered
         case .incompatible:
-            other.isIncompatible = true
+            other.exclusion = .incompatible
         case .unknownMember:
             other.retryAt = retryAt
             other.pollAt = .distantPast
@@ -381,7 +381,7 @@ package struct EverywhereMachine: Sendable {
         return others.values.allSatisfy { $0.isExcluded || $0.hasReached(lastLoadedStamp) }
     }
 
-    package var hasIncompatible: Bool { others.values.contains(where: \.isIncompatible) }
+    package var hasIncompatible: Bool { others.values.contains { $0.exclusion == .incompatible } }
 
     /// Whether a value from another instance has replaced the last value loaded here. With clock skew, that can happen even if the other
     /// instance loaded its value first. The next load on this instance gets a higher stamp.
