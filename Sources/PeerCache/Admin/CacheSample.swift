@@ -67,8 +67,8 @@ struct CacheSample: Sendable {
 
     var isSlowerThanLoader: Bool {
         guard readCount > 0, loads > 0 else { return false }
-        let meanRead = Double(readTime.nanoseconds) / Double(readCount)
-        let meanLoad = Double(loadTime.nanoseconds) / Double(loads)
+        let meanRead = MeasuredTime(nanoseconds: Double(readTime.nanoseconds) / Double(readCount))
+        let meanLoad = MeasuredTime(nanoseconds: Double(loadTime.nanoseconds) / Double(loads))
         return PeerStatus.Cache.Costs.isUseless(read: meanRead, load: meanLoad)
     }
 }

@@ -35,7 +35,7 @@ extension PeerStatus.Cache {
             readSeconds: delta.readTime.seconds,
             loadSeconds: delta.loadTime.seconds,
             isUseless: delta.readCount == 0 ? nil : isUseless,
-            softMilliseconds: softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 }
+            softMilliseconds: softTimeout.map { MeasuredTime(TimeSpan($0)).milliseconds }
         )
 
         self.init(

@@ -15,7 +15,7 @@ final class RecentStatistics: Sendable {
         /// The totals of each cache, in registration order.
         var caches: [CacheSample]
         var loopDelays: [UInt64]
-        var cpuSeconds: Double
+        var cpuTime: TimeSpan
         var evictions: Int
         var missRatioEstimate: MissRatioEstimate
 
@@ -23,7 +23,7 @@ final class RecentStatistics: Sendable {
             takenAt = ClusterClock.monotonicNow
             caches = stats.caches.map(CacheSample.init)
             loopDelays = stats.loopDelays.counts
-            cpuSeconds = ClusterClock.processTime.seconds
+            cpuTime = ClusterClock.processTime
             evictions = stats.memory.evictions
             missRatioEstimate = stats.missRatioEstimate
         }
@@ -166,7 +166,7 @@ final class RecentStatistics: Sendable {
         let before = history.samples.first
         // Without an earlier sample, all differences are zero.
         let baseline = before ?? now
-        let windowSeconds = max(1, (now.takenAt - baseline.takenAt).seconds)
+        let window = max(TimeSpan.seconds(1), now.takenAt - baseline.takenAt)
         let loopDelays = zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }
         let record = routing.view?.member(routing.me)?.record
         let memory = stats.memory
@@ -204,13 +204,13 @@ final class RecentStatistics: Sendable {
             loadersRunning: stats.loadersRunning,
             regions: stats.regions.map(PeerStatus.Region.init),
             residentBytes: ProcessStatistics.currentResidentBytes,
-            window: windowSeconds,
-            processor: before.map { (now.cpuSeconds - $0.cpuSeconds) / windowSeconds },
-            loopDelay: loopDelays.quantile(0.99, .delays).map { nanoseconds in nanoseconds / 1_000_000 },
+            window: window.seconds,
+            processor: before.map { (now.cpuTime - $0.cpuTime).seconds / window.seconds },
+            loopDelay: loopDelays.quantile(0.99, .delays)?.milliseconds,
             evictions: UInt64(max(0, now.evictions - baseline.evictions)),
             caches: selected,
             cachesLeftOut: caches.count - selected.count,
-            hotKeys: topKeys(stats, windowSeconds: windowSeconds),
+            hotKeys: topKeys(stats, window: window),
             readTrend: history.readTrend,
             loadTrend: history.loadTrend,
             hitsLostByHalf: now.missRatioEstimate.lostByHalf - baseline.missRatioEstimate.lostByHalf,
@@ -234,10 +234,10 @@ final class RecentStatistics: Sendable {
         return Array(sorted.prefix(PeerStatus.cachesMax))
     }
 
-    private func topKeys(_ stats: PeerStatistics, windowSeconds: Double) -> [PeerStatus.HotKey] {
+    private func topKeys(_ stats: PeerStatistics, window: TimeSpan) -> [PeerStatus.HotKey] {
         // A hot key's count halves every 30 s. At a steady rate, the count therefore equals the number of reads in 43.3 s (30 s / ln 2).
         // Dividing by that period gives reads per second. The period is shorter if the peer has only just started.
-        let seconds = min(windowSeconds, HotKeys.halfLifeSeconds / Self.naturalLogOfTwo)
+        let seconds = min(window.seconds, HotKeys.halfLifeSeconds / Self.naturalLogOfTwo)
         return hotKeys.top(Self.hotKeysMax).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.descriptor.keysAreSecret else { return nil }
             return PeerStatus.HotKey(

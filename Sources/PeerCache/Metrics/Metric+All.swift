@@ -271,7 +271,7 @@ extension Metric {
     // MARK: The process
 
     private static let process: [Metric] = [
-        process("process_cpu_seconds_total", .counter, "Total user and system CPU time in seconds") { $0.cpuSeconds },
+        process("process_cpu_seconds_total", .counter, "Total user and system CPU time in seconds") { $0.cpuTime.seconds },
         process("process_resident_memory_bytes", .gauge, "Resident memory") { $0.residentBytes.map(Double.init) },
         process("process_open_fds", .gauge, "Open file descriptors") { $0.openFiles.map(Double.init) },
         process("process_max_fds", .gauge, "Maximum number of open file descriptors") { $0.openFilesMax.map(Double.init) },

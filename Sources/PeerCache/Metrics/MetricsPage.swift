@@ -37,7 +37,7 @@ struct MetricsPage {
             case .count(let count):
                 writeLine(name, labels: labels, count: count)
             case .nanoseconds(let count):
-                writeLine(name, labels: labels, value: Double(count) / 1_000_000_000)
+                writeLine(name, labels: labels, value: MeasuredTime(nanoseconds: Double(count)).seconds)
             case .gauge(let value):
                 writeLine(name, labels: labels, value: value)
             case .histogram(let reading):

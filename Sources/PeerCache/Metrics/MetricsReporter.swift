@@ -135,7 +135,7 @@ extension MetricsReporter.Handler {
         case (.seconds(let counter, let reported), .nanoseconds(let total)):
             let increase = Self.delta(reported, total)
             if increase > 0 {
-                counter.increment(by: Double(increase) / 1_000_000_000)
+                counter.increment(by: MeasuredTime(nanoseconds: Double(increase)).seconds)
             }
             self = .seconds(counter, reported: total)
         case (.gauge(let recorder), .gauge(let value)):

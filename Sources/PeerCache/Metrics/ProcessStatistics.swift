@@ -11,7 +11,7 @@ internal import Darwin
 /// This process's resource usage, for the metrics page. A property is nil if the platform does not report it.
 /// Creating an instance reads the current usage, which takes O(open files) time.
 struct ProcessStatistics: Sendable {
-    let cpuSeconds = ClusterClock.processTime.seconds
+    let cpuTime = ClusterClock.processTime
     let residentBytes: Int? = ProcessStatistics.currentResidentBytes
     let openFiles: Int? = FileDescriptors.countOpen()
     let openFilesMax: Int? = FileDescriptors.limit

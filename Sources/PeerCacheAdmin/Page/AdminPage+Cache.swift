@@ -61,7 +61,7 @@ extension AdminPage {
             // The last bucket has no upper bound.
             var bound = "longer"
             if index < buckets.bounds.count {
-                bound = "up to " + NumberFormat.duration(nanoseconds: Double(buckets.bounds[index].nanoseconds))
+                bound = "up to " + NumberFormat.duration(MeasuredTime(buckets.bounds[index]))
             }
             let bar = HTML.bar(Double(count) / Double(maxCount), kind: .share)
             let share = NumberFormat.percent(Double(count), of: Double(total))

@@ -79,7 +79,8 @@ extension AdminPage {
             parts.append("\(loss.displayText)")
         }
         if let age = event.age {
-            parts.append("\(NumberFormat.duration(milliseconds: Double(max(0, age.milliseconds)))) ago")
+            let shownAge = max(TimeSpan.zero, age.roundedDownToMilliseconds)
+            parts.append("\(NumberFormat.duration(MeasuredTime(shownAge))) ago")
         }
         let description = HTML.joined(parts, separator: ", ")
         guard let peer = event.peer else { return description }

@@ -96,7 +96,7 @@ extension PeerStatus {
         guard let loopDelay else {
             return NumberFormat.unknown
         }
-        return "p99 delay below \(NumberFormat.duration(milliseconds: loopDelay))"
+        return "p99 delay below \(NumberFormat.duration(MeasuredTime(milliseconds: loopDelay)))"
     }
 
     fileprivate var processText: String {

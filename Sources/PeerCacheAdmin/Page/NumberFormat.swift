@@ -1,3 +1,5 @@
+internal import PeerCacheCore
+
 /// Formats numbers for the admin pages, with at most three digits followed by a unit.
 enum NumberFormat {
     /// The text for a value that was not measured.
@@ -25,25 +27,17 @@ enum NumberFormat {
     }
 
     /// Formats a duration, or returns a dash if nothing was measured.
-    static func duration(nanoseconds: Double?) -> String {
-        guard let nanoseconds else {
+    static func duration(_ time: MeasuredTime?) -> String {
+        guard let time else {
             return unknown
         }
-        if nanoseconds < nextUnitThreshold * 1e3 {
-            return rounded(nanoseconds / 1e3) + " µs"
+        if time.microseconds < nextUnitThreshold {
+            return rounded(time.microseconds) + " µs"
         }
-        if nanoseconds < nextUnitThreshold * 1e6 {
-            return rounded(nanoseconds / 1e6) + " ms"
+        if time.milliseconds < nextUnitThreshold {
+            return rounded(time.milliseconds) + " ms"
         }
-        return rounded(nanoseconds / 1e9) + " s"
-    }
-
-    static func duration(milliseconds: Double) -> String {
-        duration(nanoseconds: milliseconds * 1e6)
-    }
-
-    static func duration(seconds: Double) -> String {
-        duration(nanoseconds: seconds * 1e9)
+        return rounded(time.seconds) + " s"
     }
 
     /// Formats `part` as a percentage of `whole`. Values close to 0 % or 100 % are never rounded to exactly 0 % or 100 %.

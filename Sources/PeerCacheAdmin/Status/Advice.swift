@@ -41,12 +41,12 @@ extension ClusterStatus {
         guard cache.readCount * Self.secondsPerMinute >= Self.readsPerMinuteMin else { return nil }
         guard cache.loads * Self.secondsPerMinute >= Self.loadsPerMinuteMin else { return nil }
 
-        let secondsPerRead = costs.readSeconds / cache.readCount
-        let secondsPerLoad = costs.loadSeconds / cache.loads
-        guard PeerStatus.Cache.Costs.isUseless(read: secondsPerRead, load: secondsPerLoad) else { return nil }
+        let meanRead = MeasuredTime(seconds: costs.readSeconds / cache.readCount)
+        let meanLoad = MeasuredTime(seconds: costs.loadSeconds / cache.loads)
+        guard PeerStatus.Cache.Costs.isUseless(read: meanRead, load: meanLoad) else { return nil }
 
-        let readTime = NumberFormat.duration(seconds: secondsPerRead)
-        let loadTime = NumberFormat.duration(seconds: secondsPerLoad)
+        let readTime = NumberFormat.duration(meanRead)
+        let loadTime = NumberFormat.duration(meanLoad)
         return .advice(
             .uselessCache,
             title: "\(cache.name) costs more than it saves",
@@ -59,12 +59,12 @@ extension ClusterStatus {
         guard let softMilliseconds = cache.costs?.softMilliseconds, softMilliseconds > 0 else { return nil }
         guard cache.loads * Self.secondsPerMinute >= Self.loadsPerMinuteMin else { return nil }
 
-        let softNanoseconds = softMilliseconds * 1e6
-        guard let fastLoadNanoseconds = cache.loadHistogram.quantile(0.05, .loads), fastLoadNanoseconds > softNanoseconds else {
+        let softTime = MeasuredTime(milliseconds: softMilliseconds)
+        guard let fastLoad = cache.loadHistogram.quantile(0.05, .loads), fastLoad.nanoseconds > softTime.nanoseconds else {
             return nil
         }
 
-        let softTimeout = NumberFormat.duration(nanoseconds: softNanoseconds)
+        let softTimeout = NumberFormat.duration(softTime)
         return .advice(
             .softTimeout,
             title: "The loader of \(cache.name) is always slower than `softTimeout`",

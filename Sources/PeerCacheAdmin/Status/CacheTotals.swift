@@ -138,10 +138,10 @@ extension CacheTotals {
     var loadErrorRatioText: String { NumberFormat.percent(loadErrors, of: loads) }
 
     func readTimeText(quantile: Double) -> String {
-        NumberFormat.duration(nanoseconds: readHistogram.quantile(quantile, .calls))
+        NumberFormat.duration(readHistogram.quantile(quantile, .calls))
     }
 
     func loadTimeText(quantile: Double) -> String {
-        NumberFormat.duration(nanoseconds: loadHistogram.quantile(quantile, .loads))
+        NumberFormat.duration(loadHistogram.quantile(quantile, .loads))
     }
 }

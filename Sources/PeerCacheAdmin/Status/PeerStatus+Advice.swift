@@ -1,3 +1,5 @@
+package import PeerCacheCore
+
 // The parts of a peer's status on which tuning advice is based.
 
 extension PeerStatus {
@@ -33,9 +35,9 @@ extension PeerStatus.Cache {
         }
 
         /// Returns whether the average read, including near-cache hits, takes more than 10 % longer than the average load.
-        package static func isUseless(read: Double, load: Double) -> Bool {
+        package static func isUseless(read: MeasuredTime, load: MeasuredTime) -> Bool {
             let tolerance = 1.1
-            return read > tolerance * load
+            return read.nanoseconds > tolerance * load.nanoseconds
         }
 
         /// A copy with clamped values, so that other peers' reports can be summed.

@@ -37,9 +37,9 @@ package struct DurationBuckets: Sendable {
 }
 
 extension [UInt64] {
-    /// Estimates a quantile in nanoseconds from a histogram's counts, interpolating linearly like Prometheus' `histogram_quantile`. The
+    /// Estimates a quantile from a histogram's counts, interpolating linearly like Prometheus' `histogram_quantile`. The
     /// result is capped at the last bound. Returns `nil` if the histogram is empty.
-    package func quantile(_ fraction: Double, _ buckets: DurationBuckets) -> Double? {
+    package func quantile(_ fraction: Double, _ buckets: DurationBuckets) -> MeasuredTime? {
         let total = reduce(0, &+)
         guard total > 0, count == buckets.labels.count else { return nil }
         let rank = fraction * Double(total)
@@ -50,10 +50,10 @@ extension [UInt64] {
                 let lower = index == 0 ? 0 : Double(buckets.bounds[index - 1].nanoseconds)
                 let width = Double(bound.nanoseconds) - lower
                 let rankInBucket = rank - countBelow
-                return lower + width * rankInBucket / countInBucket
+                return MeasuredTime(nanoseconds: lower + width * rankInBucket / countInBucket)
             }
             countBelow += countInBucket
         }
-        return buckets.bounds.last.map { Double($0.nanoseconds) }
+        return buckets.bounds.last.map { MeasuredTime($0) }
     }
 }

@@ -321,9 +321,12 @@ import PeerCacheTestTraits
         #expect(
             [0.04, 99.95, 100, 50, 99.5].map { NumberFormat.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"]
         )
-        #expect([nil, 100_000, 1_250_000, 999_900_000].map { NumberFormat.duration(nanoseconds: $0) } == ["–", "100 µs", "1.2 ms", "1 s"])
+        #expect(NumberFormat.duration(nil) == "–")
         #expect(
-            [0, 50, 3_040, 1e30, .infinity].map { NumberFormat.duration(nanoseconds: $0) } == [
+            [100_000, 1_250_000, 999_900_000].map { NumberFormat.duration(MeasuredTime(nanoseconds: $0)) } == ["100 µs", "1.2 ms", "1 s"]
+        )
+        #expect(
+            [0, 50, 3_040, 1e30, .infinity].map { NumberFormat.duration(MeasuredTime(nanoseconds: $0)) } == [
                 "0.00 µs", "0.05 µs", "3 µs", "1e+21 s", "inf s",
             ]
         )

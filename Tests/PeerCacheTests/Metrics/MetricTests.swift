@@ -218,9 +218,9 @@ import PeerCacheTestTraits
         #expect(sets.count == 1000)
         #expect(sets.sum.nanoseconds == 500_500_000)
         #expect(sets.counts.prefix(5) == [100, 150, 250, 500, 0])
-        #expect(sets.counts.quantile(0.5, buckets) == 500_000)
-        #expect(sets.counts.quantile(0.99, buckets) == 990_000)
-        #expect(histograms.reading(.get).counts.quantile(0.5, buckets) == 10_000_000_000)
+        #expect(sets.counts.quantile(0.5, buckets)?.nanoseconds == 500_000)
+        #expect(sets.counts.quantile(0.99, buckets)?.nanoseconds == 990_000)
+        #expect(histograms.reading(.get).counts.quantile(0.5, buckets)?.nanoseconds == 10_000_000_000)
         #expect(histograms.reading(.remove).counts.quantile(0.5, buckets) == nil)
     }
 }
