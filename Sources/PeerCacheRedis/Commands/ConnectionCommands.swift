@@ -55,12 +55,13 @@ extension Command {
         var version = session.version
         var name: String?
         var isAuthenticated = session.isAuthenticated
-        if arguments.count > 1 {
-            version = try protocolVersion(arguments, at: 1)
+        let versionIndex = 1
+        if arguments.count > versionIndex {
+            version = try protocolVersion(arguments, at: versionIndex)
         }
 
         // The session changes only after all options have been accepted.
-        var index = 2
+        var index = versionIndex + 1
         while index < arguments.count {
             if arguments.has("AUTH", at: index), index + 2 < arguments.count {
                 try server.check(user: arguments.array(index + 1), password: arguments.array(index + 2))
@@ -155,13 +156,14 @@ extension Command {
         case ("SETNAME", 3):
             session.name = try clientName(arguments, at: 2)
         case ("SETINFO", 4):
-            let value = try clientName(arguments, at: 3)
-            if arguments.has("LIB-NAME", at: 2) {
+            let attributeIndex = 2
+            let value = try clientName(arguments, at: attributeIndex + 1)
+            if arguments.has("LIB-NAME", at: attributeIndex) {
                 session.library = value
-            } else if arguments.has("LIB-VER", at: 2) {
+            } else if arguments.has("LIB-VER", at: attributeIndex) {
                 session.libraryVersion = value
             } else {
-                throw CommandError("ERR Unrecognized option '\(arguments.text(2))'")
+                throw CommandError("ERR Unrecognized option '\(arguments.text(attributeIndex))'")
             }
         case ("INFO", 2):
             return .text(session.infoLine + "\n")

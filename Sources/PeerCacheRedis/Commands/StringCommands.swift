@@ -187,7 +187,9 @@ extension Command {
     private static func setex(_ unit: Expiry.Unit, _ command: String) -> Action {
         .keys { arguments throws(CommandError) in
             let ttl = try Expiry.ttl(arguments, at: 2, unit, command)
-            return KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: ttl))
+            let key = arguments.array(1)
+            let value = arguments.buffer(3)
+            return KeyPlan(key, .store(value, ttl: ttl))
         }
     }
 

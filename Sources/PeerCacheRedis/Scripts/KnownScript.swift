@@ -130,7 +130,8 @@ struct KnownScript: Sendable {
     }
 
     private static func removeIfEqual(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        ifEqual(arguments[0]) { state in
+        let token = arguments[0]
+        return ifEqual(token) { state in
             state.remove()
             return .integer(1)
         }
@@ -138,8 +139,9 @@ struct KnownScript: Sendable {
 
     private static func expireIfEqual(_ unit: Expiry.Unit) -> @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation {
         { arguments throws(CommandError) -> KeyOperation in
+            let token = arguments[0]
             let duration = try ttl(arguments[1], unit)
-            return ifEqual(arguments[0]) { state in
+            return ifEqual(token) { state in
                 state.expire(after: duration)
                 return .integer(1)
             }
@@ -148,9 +150,10 @@ struct KnownScript: Sendable {
 
     /// Adds to a lock's remaining TTL, or replaces the TTL if the third argument is not 0.
     private static func extend(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
+        let token = arguments[0]
         let extra = try ttl(arguments[1], .milliseconds)
         let replaces = arguments[2] != ByteBuffer(string: "0")
-        return ifEqual(arguments[0]) { state in
+        return ifEqual(token) { state in
             guard let remaining = state.ttl else {
                 return .integer(0)
             }
@@ -163,8 +166,9 @@ struct KnownScript: Sendable {
     }
 
     private static func reacquire(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
+        let token = arguments[0]
         let duration = try ttl(arguments[1], .milliseconds)
-        return ifEqual(arguments[0]) { state in
+        return ifEqual(token) { state in
             if duration > .zero {
                 state.expire(after: duration)
             }
@@ -173,11 +177,12 @@ struct KnownScript: Sendable {
     }
 
     private static func addForSeconds(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
+        let value = arguments[0]
         let duration = try ttl(arguments[1], .seconds)
         guard duration > .zero else {
             throw CommandError("ERR invalid expire time in 'setex' command")
         }
-        return .storeIfAbsent(arguments[0], ttl: duration, replyIfStored: .ok, replyIfPresent: .null)
+        return .storeIfAbsent(value, ttl: duration, replyIfStored: .ok, replyIfPresent: .null)
     }
 
     private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
@@ -194,19 +199,24 @@ struct KnownScript: Sendable {
 
     /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let seconds = try arguments[2].parseInteger()
-        let duration = try ttl(arguments[2], .seconds)
+        let absoluteExpiry = arguments[0]
+        let slidingExpiry = arguments[1]
+        let ttlArgument = arguments[2]
+        let data = arguments[3]
+
+        let keepsExpiry = try ttlArgument.parseInteger() == -1
+        let duration = try ttl(ttlArgument, .seconds)
         let fields = [
-            (ByteBuffer(string: "absexp"), arguments[0]),
-            (ByteBuffer(string: "sldexp"), arguments[1]),
-            (ByteBuffer(string: "data"), arguments[3]),
+            (ByteBuffer(string: "absexp"), absoluteExpiry),
+            (ByteBuffer(string: "sldexp"), slidingExpiry),
+            (ByteBuffer(string: "data"), data),
         ]
         return .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)
             for (name, value) in fields {
                 _ = hash.set(name, value)
             }
-            if seconds == -1 {
+            if keepsExpiry {
                 state.replace(hash.bytes)
             } else {
                 state.store(hash.bytes, ttl: duration)
