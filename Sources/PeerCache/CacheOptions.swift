@@ -214,7 +214,8 @@ public struct CacheOptions: Sendable, Hashable {
     }
 
     private func validateTiming(_ check: OptionCheck) throws(PeerCacheError) {
-        try check(loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")
+        let loadTimeoutRange = Duration.milliseconds(1)...Duration.seconds(600)
+        try check(loadTimeoutRange.contains(loadTimeout), "loadTimeout", loadTimeout, "use 1 ms...600 s")
         if let refreshAt {
             try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a fraction of the TTL, 0..<1, or nil")
         }
@@ -222,25 +223,29 @@ public struct CacheOptions: Sendable, Hashable {
         if let softTimeout {
             try check(softTimeout >= .zero, "softTimeout", softTimeout, "use zero or more, or nil")
         }
-        try check(.zero ... .seconds(600) ~= sourceLag, "sourceLag", sourceLag, "use zero...10 min")
-        let year = Duration.seconds(365 * 86_400)
+        let sourceLagMax = Duration.minutes(10)
+        try check(.zero...sourceLagMax ~= sourceLag, "sourceLag", sourceLag, "use zero...10 min")
+        let year = Duration.hours(365 * 24)
         try check(.zero...year ~= staleFor, "staleFor", staleFor, "use zero...365 days")
         try check(.zero...year ~= absentFor, "absentFor", absentFor, "use zero...365 days")
     }
 
     private func validateInputs(cache: String, _ check: OptionCheck) throws(PeerCacheError) {
         guard !inputNames.isEmpty else { return }
-        let isValid = inputNames.count <= WireCache.inputsMax && inputNames.allSatisfy { 1...128 ~= $0.utf8.count }
-        try check(isValid, "dependsOn", inputNames, "list at most \(WireCache.inputsMax) caches, with names of 1...128 bytes")
+        let nameBytesMax = WireLimits.cacheNameBytesMax
+        let isValid = inputNames.count <= WireCache.inputsMax && inputNames.allSatisfy { 1...nameBytesMax ~= $0.utf8.count }
+        try check(isValid, "dependsOn", inputNames, "list at most \(WireCache.inputsMax) caches, with names of 1...\(nameBytesMax) bytes")
         try check(!inputNames.contains(cache), "dependsOn", inputNames, "a cache cannot depend on itself; use tags instead")
         try check(quorumSizes == nil, "dependsOn", inputNames, "a strict cache cannot depend on other caches; use a fast cache")
     }
 
     private func validateAudit(_ check: OptionCheck) throws(PeerCacheError) {
         if let audit = audit.schedule {
-            try check(.milliseconds(100) ... .seconds(86_400) ~= audit.interval, "audit's interval", audit.interval, "use 100 ms...1 day")
+            let intervalRange = Duration.milliseconds(100)...Duration.hours(24)
+            let graceRange = Duration.milliseconds(100)...Duration.hours(1)
+            try check(intervalRange.contains(audit.interval), "audit's interval", audit.interval, "use 100 ms...1 day")
             try check(1...Auditor.keysMax ~= audit.keys, "audit's number of keys", audit.keys, "use 1...\(Auditor.keysMax)")
-            try check(.milliseconds(100) ... .seconds(3_600) ~= audit.grace, "audit's grace", audit.grace, "use 100 ms...1 h")
+            try check(graceRange.contains(audit.grace), "audit's grace", audit.grace, "use 100 ms...1 h")
         }
     }
 

@@ -119,7 +119,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 "an everywhere value's name has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)"
             )
         }
-        guard refreshEvery >= .milliseconds(100), refreshEvery <= year else {
+        let intervalMin = Duration.milliseconds(100)
+        guard refreshEvery >= intervalMin, refreshEvery <= year else {
             return PeerCacheError(.invalidConfiguration, "value \"\(name)\": refreshEvery is \(refreshEvery); use 100 ms...365 days")
         }
         return nil

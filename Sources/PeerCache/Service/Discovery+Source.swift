@@ -1,6 +1,9 @@
 internal import PeerCacheEngine
 
 extension CachePeerConfiguration.Discovery {
+    /// The maximum length of a DNS name in its text form.
+    static let dnsNameBytesMax = 253
+
     /// Whether discovery uses one DNS name, which is expected to list the address of every peer.
     var isDNS: Bool {
         switch kind {
@@ -29,10 +32,11 @@ extension CachePeerConfiguration.Discovery {
             }
             return { try await AddressResolver.addresses(of: name, port: port) }
         case .services(let name):
-            guard !name.isEmpty, name.utf8.count <= 253 else {
+            guard !name.isEmpty, name.utf8.count <= Self.dnsNameBytesMax else {
+                let lengths = "1...\(Self.dnsNameBytesMax)"
                 throw PeerCacheError(
                     .invalidConfiguration,
-                    "discovery is .dns(service: \"\(name)\"); use a name of 1...253 bytes, for example \"_cache._tcp.shop\""
+                    "discovery is .dns(service: \"\(name)\"); use a name of \(lengths) bytes, for example \"_cache._tcp.shop\""
                 )
             }
             return { try await AddressResolver.services(of: name) }

@@ -97,8 +97,9 @@ extension Settings {
             case (nil, let name?):
                 // Names that begin with an underscore are SRV records, which include the port.
                 if name.hasPrefix("_") {
-                    guard name.utf8.count <= 253, PeerAddress.isHost(name) else {
-                        throw invalidValueError("dns", "expected the name of an SRV record without a port, in at most 253 bytes")
+                    let bytesMax = CachePeerConfiguration.Discovery.dnsNameBytesMax
+                    guard name.utf8.count <= bytesMax, PeerAddress.isHost(name) else {
+                        throw invalidValueError("dns", "expected the name of an SRV record without a port, in at most \(bytesMax) bytes")
                     }
                     return .dns(service: name)
                 }

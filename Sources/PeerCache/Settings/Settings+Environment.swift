@@ -73,12 +73,16 @@ extension Settings {
 
     /// Returns the known variable that differs only by a typo. If there is none, returns a known variable that ends in the same word.
     private static func closest(to variable: String, in known: [String]) -> String? {
+        let lengthMax = 64
+        let suffixLengthMin = 3
+        let shortSuffixLengthMax = 4
+
         let typed = normalized(variable)
         let suffix = typed.dropFirst("PEERCACHE".count)
-        guard typed.count <= 64, suffix.count > 2 else { return nil }
+        guard typed.count <= lengthMax, suffix.count >= suffixLengthMin else { return nil }
         let distances = known.map { (variable: $0, edits: editDistance(typed, normalized($0))) }
         // Two edits could turn a short name into an unrelated one.
-        let editsMax = suffix.count > 4 ? 2 : 1
+        let editsMax = suffix.count > shortSuffixLengthMax ? 2 : 1
         if let best = distances.min(by: { $0.edits < $1.edits }), best.edits <= editsMax {
             return best.variable
         }

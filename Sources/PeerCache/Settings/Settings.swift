@@ -103,7 +103,8 @@ package struct Settings: Sendable {
         let unit = Self.unitSizes[match.output.prefix ?? ""] ?? 1
         let hasUnit = match.output.prefix != nil || !match.output.byteSuffix.isEmpty
         // A small number without a unit was probably meant as megabytes.
-        guard hasUnit || count >= 1024 else {
+        let unitlessBytesMin = 1024.0
+        guard hasUnit || count >= unitlessBytesMin else {
             throw invalidValueError(name, "\(advice). A number without a unit counts as bytes")
         }
         guard let bytes = Int(exactly: (count * Double(unit)).rounded(.down)) else {
@@ -147,7 +148,7 @@ package struct Settings: Sendable {
         guard !host.isEmpty else {
             throw addressError("has no host")
         }
-        guard PeerAddress.isHost(host), host.utf8.count <= 255, !host.contains(where: { "\"'".contains($0) }) else {
+        guard PeerAddress.isHost(host), host.utf8.count <= MemberLimits.hostBytesMax, !host.contains(where: { "\"'".contains($0) }) else {
             throw addressError("has an invalid host")
         }
         guard let port = Int(text[text.index(after: colon)...]), ports.contains(port) else {

@@ -43,8 +43,11 @@ extension CachePeerConfiguration {
                     throw PeerCacheError(.invalidConfiguration, problem)
                 }
             }
-            try check(.seconds(60)...(.seconds(365 * 86_400)) ~= keepFor, "keepFor", keepFor, "use 1 min...365 days")
-            try check(.milliseconds(10)...(.seconds(10)) ~= timeout, "timeout", timeout, "use 10 ms...10 s")
+            let year = Duration.hours(365 * 24)
+            let keepForRange = Duration.minutes(1)...year
+            let timeoutRange = Duration.milliseconds(10)...Duration.seconds(10)
+            try check(keepForRange.contains(keepFor), "keepFor", keepFor, "use 1 min...365 days")
+            try check(timeoutRange.contains(timeout), "timeout", timeout, "use 10 ms...10 s")
             switch kind {
             case .store(let store):
                 return CustomTier(store: store)

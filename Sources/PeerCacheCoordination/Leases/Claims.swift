@@ -24,7 +24,8 @@ extension CachePeer {
     /// Like ``claim(_:for:)``, but returns a fencing token if the claim is granted, and nil otherwise. A later claim of the same name gets
     /// a higher token.
     public func claimWithToken(_ name: String, for duration: Duration) async throws -> Int64? {
-        guard duration >= .milliseconds(100) else {
+        let durationMin = Duration.milliseconds(100)
+        guard duration >= durationMin else {
             throw PeerCacheError(.invalidConfiguration, "claim \"\(name)\": the duration is \(duration); use at least 100 ms")
         }
         let outcomes = leases.claims
