@@ -6,7 +6,8 @@ extension TimeToLive {
     init(capping duration: Duration) {
         let (seconds, attoseconds) = Swift.max(.zero, duration).components
         let wholeSeconds = UInt64(min(seconds, CachePolicy.durationMax.components.seconds))
-        self.init(milliseconds: wholeSeconds * 1000 + UInt64(attoseconds / Duration.attosecondsPerMillisecond))
+        let extraMilliseconds = UInt64(attoseconds / Duration.attosecondsPerMillisecond)
+        self.init(milliseconds: wholeSeconds * UInt64(Duration.millisecondsPerSecond) + extraMilliseconds)
     }
 }
 #endif

@@ -14,6 +14,9 @@ struct NearSketch {
     private static let countersPerKey = 4
     private static let counterBits: UInt64 = 4
     private static let counterMax: UInt64 = 15
+    /// The positions of the bits of a mixed hash that select a word, and a counter in that word.
+    private static let wordShift: UInt64 = 24
+    private static let counterShift: UInt64 = 60
     /// After a word has been shifted right, this clears the bit that each counter received from its neighbour.
     private static let halvingMask: UInt64 = 0x7777_7777_7777_7777
     private static let additionsPerWord = 10
@@ -87,8 +90,8 @@ struct NearSketch {
     /// Applies one step of the SplitMix64 finalizer. The middle bits of the result select a word, and the top four select its counter.
     private func nextCounter(_ mixed: inout UInt64) -> Counter {
         mixed = (mixed ^ (mixed >> 31)) &* 0xBF58_476D_1CE4_E5B9
-        let word = Int(truncatingIfNeeded: mixed >> 24) & (words.count - 1)
-        let counterInWord = mixed >> 60
+        let word = Int(truncatingIfNeeded: mixed >> Self.wordShift) & (words.count - 1)
+        let counterInWord = mixed >> Self.counterShift
         return Counter(word: word, shift: counterInWord &* Self.counterBits)
     }
 }

@@ -116,9 +116,13 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     private static func defaultShardCount(limit: Int) -> Int {
-        let mebibytes = limit >> 20
-        let smallShards = min(8, mebibytes / 4)
-        let largeShards = min(32, mebibytes / 16)
+        let smallShardBytes = 4 << 20
+        let smallShardsMax = 8
+        let largeShardBytes = 16 << 20
+        let largeShardsMax = 32
+
+        let smallShards = min(smallShardsMax, limit / smallShardBytes)
+        let largeShards = min(largeShardsMax, limit / largeShardBytes)
         return powerOfTwo(atMost: max(smallShards, largeShards))
     }
 

@@ -195,7 +195,8 @@ public final class TestCluster: Sendable {
 
     /// Waits for a condition. Outside the simulation this method polls, because no single signal covers the state of several peers.
     func wait(for expectation: String, _ condition: () -> Bool) async throws {
-        let deadline = ClusterClock.monotonicNow + .seconds(60)
+        let timeout = TimeSpan.seconds(60)
+        let deadline = ClusterClock.monotonicNow + timeout
         while !condition() {
             for member in members {
                 if let failure = member.failure {

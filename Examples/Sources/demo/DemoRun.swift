@@ -59,9 +59,13 @@ struct DemoRun: Sendable {
 
     /// Returns how long the traffic fills the cache before the first check. A short time limit leaves more of its time to the checks.
     private static func warmUp(timeLimit: Duration) -> Duration {
-        let spareTime = timeLimit - .seconds(25)
-        let wholeSeconds = (spareTime / 4).components.seconds
-        return .seconds(min(8, max(2, wholeSeconds)))
+        let timeForChecks = Duration.seconds(25)
+        let warmUpMin = Duration.seconds(2)
+        let warmUpMax = Duration.seconds(8)
+
+        let spareTime = timeLimit - timeForChecks
+        let quarterRoundedDown = Duration.seconds((spareTime / 4).components.seconds)
+        return min(warmUpMax, max(warmUpMin, quarterRoundedDown))
     }
 
     /// Runs the demo and returns once all shop processes have exited. Throws if the cluster does not form.

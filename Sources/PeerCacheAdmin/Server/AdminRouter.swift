@@ -162,10 +162,15 @@ struct AdminRouter: Sendable {
 
     /// The current time in UTC, such as `14:03:27`.
     private static var timeOfDay: String {
-        let totalSeconds = ClusterClock.wallNow.milliseconds / 1000
-        let hour = (totalSeconds / 3600) % 24
-        let minute = (totalSeconds / 60) % 60
-        let second = totalSeconds % 60
+        let secondsPerMinute: Int64 = 60
+        let minutesPerHour: Int64 = 60
+        let hoursPerDay: Int64 = 24
+
+        let totalSeconds = Int64(clamping: ClusterClock.wallNow.milliseconds) / Duration.millisecondsPerSecond
+        let totalMinutes = totalSeconds / secondsPerMinute
+        let hour = (totalMinutes / minutesPerHour) % hoursPerDay
+        let minute = totalMinutes % minutesPerHour
+        let second = totalSeconds % secondsPerMinute
         let padded = [hour, minute, second].map { $0 < 10 ? "0\($0)" : "\($0)" }
         return padded.joined(separator: ":")
     }

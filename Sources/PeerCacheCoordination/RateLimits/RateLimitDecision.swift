@@ -19,7 +19,7 @@ public struct RateLimitDecision: Sendable, Hashable {
     /// ``retryAfter`` in whole seconds, rounded up, for the HTTP header `Retry-After`.
     public var retryAfterSeconds: Int? {
         guard let retryAfter else { return nil }
-        let seconds = (retryAfter.millisecondsRoundedUp + 999) / 1000
+        let seconds = (retryAfter.millisecondsRoundedUp + Duration.millisecondsPerSecond - 1) / Duration.millisecondsPerSecond
         return Int(clamping: seconds)
     }
 }

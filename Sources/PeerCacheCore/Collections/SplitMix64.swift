@@ -27,6 +27,8 @@ package struct SplitMix64: RandomNumberGenerator, Sendable {
 
     /// Returns `duration` with ±10 % jitter, so that peers that started together drift apart.
     @inlinable package mutating func jittered(_ duration: Duration) -> Duration {
-        duration - duration / 10 + self.duration(upTo: duration / 5)
+        let shortest = duration - duration / 10
+        let spread = duration / 5
+        return shortest + self.duration(upTo: spread)
     }
 }

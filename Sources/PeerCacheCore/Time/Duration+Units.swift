@@ -1,5 +1,7 @@
 // These conversions are for the edges at which a duration becomes a number, such as a call to NIO or a message to the user.
 extension Duration {
+    @inlinable package static var millisecondsPerSecond: Int64 { 1_000 }
+
     /// Converts the `attoseconds` of a duration's `components` to milliseconds.
     @inlinable package static var attosecondsPerMillisecond: Int64 { 1_000_000_000_000_000 }
 

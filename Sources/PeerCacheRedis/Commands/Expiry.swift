@@ -29,7 +29,7 @@ enum Expiry {
         private func nearestNumber(toMilliseconds milliseconds: Int64) -> Int64 {
             switch self {
             case .seconds:
-                (milliseconds + 500) / 1000
+                (milliseconds + Duration.millisecondsPerSecond / 2) / Duration.millisecondsPerSecond
             case .milliseconds:
                 milliseconds
             }

@@ -30,7 +30,8 @@ struct ExpiryPolicy: Sendable {
     init(defaultTTL: Duration?) {
         self.defaultTTL = defaultTTL
         if let defaultTTL, defaultTTL > .zero {
-            let gap = min(max(defaultTTL / 10, Self.gapMin), Self.gapMax)
+            let tenthOfTTL = defaultTTL / 10
+            let gap = min(max(tenthOfTTL, Self.gapMin), Self.gapMax)
             defaultPadding = Self.tick + gap
         } else {
             defaultPadding = .zero

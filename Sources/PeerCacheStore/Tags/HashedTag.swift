@@ -10,10 +10,11 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     package static let wildcard = HashedTag(rawValue: .max)
 
     package var lowerHalf: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
+    private var upperHalf: UInt32 { UInt32(truncatingIfNeeded: rawValue >> UInt32.bitWidth) }
 
     /// Whether the tag has only the lower half of its hash. An older release wrote such tags, and handoffs can keep its values in memory
     /// through any number of rolling deploys. A tag removal must still remove those values.
-    package var isTruncated: Bool { (rawValue >> 32) == 0 }
+    package var isTruncated: Bool { upperHalf == 0 }
 
     /// Whether two tags have the same name. If either tag is truncated, only the lower halves of the hashes are compared.
     package func matches(_ other: HashedTag) -> Bool {

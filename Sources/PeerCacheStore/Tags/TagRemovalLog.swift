@@ -12,6 +12,8 @@ internal import Synchronization
 package final class TagRemovalLog: Sendable {
     /// Identifies a state of the log. It changes with every removal.
     package struct Version: Hashable, Sendable {
+        private static let rotationsShift: UInt64 = 32
+
         /// The upper half counts how often a new generation of records was started, and the lower half counts the changes.
         package let rawValue: UInt64
 
@@ -20,12 +22,12 @@ package final class TagRemovalLog: Sendable {
         }
 
         fileprivate init(rotations: UInt32, changes: UInt32) {
-            rawValue = (UInt64(rotations) << 32) | UInt64(changes)
+            rawValue = (UInt64(rotations) << Self.rotationsShift) | UInt64(changes)
         }
 
         /// Whether the log has never changed.
         fileprivate var isInitial: Bool { rawValue == 0 }
-        fileprivate var rotations: UInt32 { UInt32(truncatingIfNeeded: rawValue >> 32) }
+        fileprivate var rotations: UInt32 { UInt32(truncatingIfNeeded: rawValue >> Self.rotationsShift) }
     }
 
     private struct CacheClocks {
