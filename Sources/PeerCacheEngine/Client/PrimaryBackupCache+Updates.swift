@@ -67,7 +67,7 @@ extension PrimaryBackupCache {
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyRouter.Attempt<Result> {
         let versioned: VersionedValue
-        let message = cache.message(.readForUpdate(isReadOnly: false, wantsUpdateLock: wantsUpdateLock), key: key.bytes)
+        let message = cache.message(.readForUpdate(locking: wantsUpdateLock ? .always : .ifContended), key: key.bytes)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
         case .versionedValue(let seen):
             versioned = seen

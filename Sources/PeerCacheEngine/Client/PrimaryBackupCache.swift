@@ -219,7 +219,7 @@ package final class PrimaryBackupCache: Consistency {
         _ routing: Routing,
         _ deadline: Deadline
     ) async throws -> KeyRouter.Attempt<FoundValue?> {
-        let message = cache.message(.readForUpdate(isReadOnly: true, wantsUpdateLock: false), key: key.bytes)
+        let message = cache.message(.readForUpdate(locking: .never), key: key.bytes)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true) {
         case .versionedValue(let versioned):
             releaseUpdateLock(versioned, of: key, to: owner)

@@ -55,10 +55,10 @@ extension OwnerServer {
         }
     }
 
-    func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
+    func serveReadForUpdate(_ request: CacheRequest, locking: Request.UpdateLocking) {
         let key = request.key
         let reply = request.reply
-        let needsUpdateLock = !isReadOnly && (wantsUpdateLock || !keyOwner.updateQueue.isIdle)
+        let needsUpdateLock = locking == .always || (locking == .ifContended && !keyOwner.updateQueue.isIdle)
         // A stored value is sent immediately, unless the caller needs the update lock. Everything else continues in a task.
         let outcome = keyOwner.read(request.hash, cluster.routing) { () -> Void? in
             guard !needsUpdateLock else { return nil }
@@ -82,7 +82,7 @@ extension OwnerServer {
 
         let deadline = ClusterClock.monotonicNow + (request.message.timeout ?? .zero)
         request.callers.start(reply) { [self] in
-            let lockToken = needsUpdateLock ? await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
+            let lockToken = needsUpdateLock ? await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: locking == .always) : 0
             guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken) else {
                 reply.send(cluster.notOwner)
                 return

@@ -46,7 +46,7 @@ package enum Request: Sendable {
     /// Returns `written`.
     case removeOlder(than: Stamp)
     /// Reads a key without loading it, usually to update it. Returns `versionedValue`.
-    case readForUpdate(isReadOnly: Bool, wantsUpdateLock: Bool)
+    case readForUpdate(locking: UpdateLocking)
     /// Stores the content if the key's latest stamp is still `expected`. Returns `written` or `superseded`.
     case compareAndSet(start: Stamp, expected: Stamp, updateLock: UInt64, preserving: UpdateAction.PreservedAttributes)
     /// Releases an update lock without writing. There is no response.
@@ -123,6 +123,16 @@ package enum Request: Sendable {
         case failed
         case tooLarge
         case abandoned
+    }
+
+    /// Specifies when the owner acquires the key's update lock for the caller of `readForUpdate`.
+    package enum UpdateLocking: Sendable {
+        /// The caller will not write the key, so it does not wait for the lock.
+        case never
+        /// The caller waits for the lock only if another caller holds it.
+        case ifContended
+        /// The caller acquires the lock even if the key is uncontended, because it has lost a conflict.
+        case always
     }
 
     /// Specifies whether a voter includes the value in its response. A value is small if it fits in the response's frame.

@@ -35,7 +35,7 @@ extension Request {
             case .removeOlder:
                 .removeOlder(than: wire.stamp)
             case .readForUpdate:
-                .readForUpdate(isReadOnly: wire.has(.readOnly), wantsUpdateLock: wire.has(.updateLock))
+                .readForUpdate(locking: wire.updateLocking)
             case .compareAndSet where wire.has(.updateLock):
                 .releaseUpdateLock(wire.updateLock)
             case .compareAndSet:

@@ -118,10 +118,10 @@ extension Request {
         case .removeOlder(let stamp):
             wire.kind = .removeOlder
             wire.stamp = stamp
-        case .readForUpdate(let isReadOnly, let wantsLock):
+        case .readForUpdate(let locking):
             wire.kind = .readForUpdate
-            wire.set(.readOnly, if: isReadOnly)
-            wire.set(.updateLock, if: wantsLock)
+            wire.set(.readOnly, if: locking == .never)
+            wire.set(.updateLock, if: locking == .always)
         case .compareAndSet(let start, let expected, let lockToken, let preserved):
             wire.kind = .compareAndSet
             wire.stamp = start

@@ -51,6 +51,11 @@ extension WireRequest {
         return has(.unstored) ? .tooLarge : .abandoned
     }
 
+    var updateLocking: Request.UpdateLocking {
+        guard !has(.readOnly) else { return .never }
+        return has(.updateLock) ? .always : .ifContended
+    }
+
     var wantedValue: Request.WantedValue {
         guard has(.wantsValue) else { return .none }
         return has(.onlyIfSmall) ? .ifSmall : .always
