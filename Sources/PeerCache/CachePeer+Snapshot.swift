@@ -38,7 +38,7 @@ extension CachePeer {
             journalEntries: engine.writes.journal.count,
             journalOverflows: cluster.counters.value(.journalOverflows),
             slotsUnsettled: slots.unsettled,
-            slotsOwed: slots.owed,
+            slotsOwed: slots.pendingHandoffs,
             slotsDirty: slots.dirty,
             slotsSilent: voters.nonVotingSlotCount,
             loadersRunning: engine.loaders.count,

@@ -192,7 +192,7 @@ final class RecentStatistics: Sendable {
             digestSeconds: time(since: history.digest?.since ?? now.takenAt) / .seconds(1),
             ownedSlots: routing.myIndex.map { routing.placement.ownedSlotCounts[$0] } ?? 0,
             unsettled: slots.unsettled,
-            owed: slots.owed,
+            owed: slots.pendingHandoffs,
             dirty: slots.dirty,
             silent: stats.nonVotingSlots,
             storeBytes: memory.usedBytes,

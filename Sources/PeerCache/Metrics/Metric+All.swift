@@ -110,7 +110,7 @@ extension Metric {
             label: "state",
             source: .read { stats in
                 let counts = [
-                    ("unsettled", stats.slots.unsettled), ("owed", stats.slots.owed), ("dirty", stats.slots.dirty),
+                    ("unsettled", stats.slots.unsettled), ("owed", stats.slots.pendingHandoffs), ("dirty", stats.slots.dirty),
                     ("silent", stats.nonVotingSlots),
                 ]
                 return counts.map { MetricSample(stats.labels, $0, .gauge(Double($1))) }

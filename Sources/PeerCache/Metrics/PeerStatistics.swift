@@ -12,7 +12,7 @@ struct PeerStatistics: Sendable {
     let caches: [UntypedCache]
     let memory: StoreStatistics
     let missRatioEstimate: MissRatioEstimate
-    let slots: (unsettled: Int, owed: Int, dirty: Int)
+    let slots: (unsettled: Int, pendingHandoffs: Int, dirty: Int)
     let nonVotingSlots: Int
     let nearEntries: Int
     let loadersRunning: Int

@@ -72,9 +72,9 @@ package final class Replicator: Sendable {
         replicaFlags[slot] != 0
     }
 
-    /// The number of slots in three states. An `unsettled` slot is waiting for a transfer. An `owed` slot is being kept for its new owner.
-    /// A `dirty` slot has a write that a replica missed.
-    package var counts: (unsettled: Int, owed: Int, dirty: Int) {
+    /// The number of slots in three states. An `unsettled` slot is waiting for a transfer. A slot with a pending handoff is being kept for
+    /// its new owner. A `dirty` slot has a write that a replica missed.
+    package var counts: (unsettled: Int, pendingHandoffs: Int, dirty: Int) {
         state.withLock { state in
             markMisses(&state)
             let progress = state.machine.pollProgress()
