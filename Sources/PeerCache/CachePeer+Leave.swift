@@ -15,7 +15,7 @@ extension CachePeer {
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
         let isHandoffComplete = await waitForHandoff(transport, others, deadline)
 
-        let areRemovalsAcknowledged = await engine.pendingRemovals.drain(within: .seconds(1))
+        let areRemovalsAcknowledged = await engine.removalRetrier.drain(within: .seconds(1))
         if !areRemovalsAcknowledged {
             cluster.logger.warning(
                 "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",

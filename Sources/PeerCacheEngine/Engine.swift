@@ -18,6 +18,7 @@ package final class Engine: Sendable {
     package let replicator: Replicator
     package let writes: WriteTracking
     package let pendingRemovals: PendingRemovals
+    package let removalRetrier: RemovalRetrier
     package let links: CacheLinks
     package let dependencies: DependencyGraph
     package let updater: PlacementUpdater
@@ -59,7 +60,8 @@ package final class Engine: Sendable {
             writeDuration: gossip.rejectionSpan,
             isolationTimeout: isolationTimeout
         )
-        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memory.pendingRemovalBytes)
+        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, bytesMax: memory.pendingRemovalBytes)
+        removalRetrier = RemovalRetrier(cluster: cluster, caches: caches, lease: lease, pendingRemovals: pendingRemovals)
         let invalidationLog = InvalidationLog(
             cluster: cluster,
             caches: caches,
@@ -100,6 +102,7 @@ package final class Engine: Sendable {
             coherence: coherence,
             writes: writes,
             pendingRemovals: pendingRemovals,
+            removalRetrier: removalRetrier,
             lostSlots: lostSlots,
             plugins: plugins
         )
@@ -160,7 +163,7 @@ package final class Engine: Sendable {
         _ = coherence.near.sweep(now: ClusterClock.monotonicNow.roundedDownToMilliseconds, entriesMax: TickLimits.nearEntries)
 
         nearRenewer.tick()
-        pendingRemovals.tick()
+        removalRetrier.tick()
         plugins.send(.tick)
         for queue in caches.queuesInUse {
             queue.tick()

@@ -6,7 +6,9 @@
 /// - The application's loader may read any cache. ``LoadContext`` tells such a read which load it belongs to.
 /// - A batch read passes its local misses to a ``KeyReader``.
 /// - A ``CacheRequest`` refers to its cache, so the component that serves it can reach the others.
-/// - The services of the whole peer find a cache in the ``CacheRegistry``, for example to retry a removal or to remove derived values.
+/// - The services of the whole peer find a cache in the ``CacheRegistry``, for example to remove derived values.
+///
+/// Any layer may queue a removal in ``PendingRemovals``. The ``RemovalRetrier``, which is above all layers, sends it later.
 package final class UntypedCache: Sendable {
     package let cluster: Cluster
     package let descriptor: CacheDescriptor

@@ -1,7 +1,7 @@
 /// Invalidates one cache's keys and tags, or the whole cache, on all members.
 ///
 /// The `removeAll` methods throw if they are not acknowledged. The `invalidate` methods never fail, because they hand an unacknowledged
-/// removal to ``PendingRemovals``, which retries it.
+/// removal to ``PendingRemovals``, which queues it for retries.
 package final class Invalidator: Sendable {
     private let cluster: Cluster
     package let cache: CacheDescriptor

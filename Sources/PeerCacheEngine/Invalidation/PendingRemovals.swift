@@ -1,12 +1,17 @@
-/// Retries removals until an owner acknowledges them. The removals come from `Cache.invalidate(_:)` and from ``WriteJournal`` replays.
+/// Queues removals until an owner acknowledges them. The removals come from `Cache.invalidate(_:)` and from ``WriteJournal`` replays.
+/// The ``RemovalRetrier`` takes them from the queue and sends them.
+///
 /// While a key's invalidation is pending, local reads ignore other peers' values for that key.
 package final class PendingRemovals: Sendable {
     /// One attempt to remove an item.
-    private struct Retry: Sendable {
+    struct Retry: Sendable {
         let item: Item
         /// The item's sequence number when the attempt began.
         let number: UInt64
     }
+
+    /// The tags that one retry sends, each with its sequence number when the attempt began.
+    typealias TagBatch = [(key: HashedTag, value: UInt64)]
 
     private let state = Lock(State())
     /// A copy of the number of pending items, so that ``isIdle`` needs no lock.
@@ -16,20 +21,17 @@ package final class PendingRemovals: Sendable {
     private let bytesMax: Int
 
     /// The most retries that run at once.
-    private static let runningRetriesMax = 64
+    static let runningRetriesMax = 64
     /// The most tags that one retry sends.
     private static let tagsPerRetry = 4096
-    private static let drainPollInterval = Duration.milliseconds(20)
 
     package let recent = RecentInvalidations()
     private let cluster: Cluster
     private let caches: CacheRegistry
-    private let lease: LeaseKeeper
 
-    init(cluster: Cluster, caches: CacheRegistry, lease: LeaseKeeper, bytesMax: Int) {
+    init(cluster: Cluster, caches: CacheRegistry, bytesMax: Int) {
         self.cluster = cluster
         self.caches = caches
-        self.lease = lease
         self.bytesMax = bytesMax
     }
 
@@ -186,32 +188,10 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// Starts retrying the pending removals. Called every 100 ms.
-    package func tick() {
-        // Limit the iterations. A removal that fails immediately goes straight back into the queue, so the queue might never empty.
-        for _ in 0..<Self.runningRetriesMax {
-            guard let retry = beginRetry() else { return }
-            let task = cluster.tasks.start { await self.runRetries(startingWith: retry) }
-            if task == nil {
-                endRetry(retry, isConfirmed: false)
-                return
-            }
-        }
-    }
-
-    /// Retries one item after another, as long as owners acknowledge the removals.
-    private func runRetries(startingWith first: Retry) async {
-        var retry = first
-        while true {
-            let isConfirmed = await remove(retry.item)
-            endRetry(retry, isConfirmed: isConfirmed)
-            guard isConfirmed, let nextRetry = beginRetry() else { return }
-            retry = nextRetry
-        }
-    }
+    // MARK: Retries
 
     /// Takes the next item from the queue, unless too many retries are running.
-    private func beginRetry() -> Retry? {
+    func beginRetry() -> Retry? {
         if isIdle {
             return nil
         }
@@ -230,7 +210,8 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    private func endRetry(_ retry: Retry, isConfirmed: Bool) {
+    /// Completes the item, or puts it back into the queue if it needs another attempt.
+    func endRetry(_ retry: Retry, isConfirmed: Bool) {
         let item = retry.item
         change { state in
             state.runningCount -= 1
@@ -250,89 +231,26 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// Retries a batch of a cache's pending tags. A tag stays pending if it is invalidated again during the retry.
-    private func removeTags(of cache: UntypedCache) async throws {
-        let batch = state.withLock { Array(($0.tags[cache.index] ?? [:]).prefix(Self.tagsPerRetry)) }
-        try await cache.invalidator.removeAll(tagged: batch.map(\.key), until: cluster.removalDeadline)
+    /// Returns the pending tags that the cache's next retry sends.
+    func nextTagBatch(in cache: CacheIndex) -> TagBatch {
+        state.withLock { Array(($0.tags[cache] ?? [:]).prefix(Self.tagsPerRetry)) }
+    }
+
+    /// Drops the tags whose removal was acknowledged. A tag stays pending if it was invalidated again during the retry.
+    func complete(_ batch: TagBatch, in cache: CacheIndex) {
         change { state in
-            for (tag, number) in batch where state.tags[cache.index]?[tag] == number {
-                state.tags[cache.index]?[tag] = nil
+            for (tag, number) in batch where state.tags[cache]?[tag] == number {
+                state.tags[cache]?[tag] = nil
                 state.bytes -= Self.bytesPerTag
             }
-            if state.tags[cache.index]?.isEmpty == true {
-                state.tags[cache.index] = nil
+            if state.tags[cache]?.isEmpty == true {
+                state.tags[cache] = nil
             }
         }
     }
 
-    /// Makes one attempt, and returns whether the removal is complete.
-    private func remove(_ item: Item) async -> Bool {
-        // A test may release its standalone peer, which empties the registry, and keep using the caches.
-        guard let cache = caches.byIndex[item.cache] ?? caches.inUse.last(where: { $0.index == item.cache }) else {
-            change { $0.removeTags(in: item.cache) }
-            return true
-        }
-        // A peer that has not joined yet considers itself the owner of every key, and would acknowledge its own removal.
-        guard cluster.lifecycle.hasJoined else { return false }
-        do {
-            switch item {
-            case .key(let key):
-                try await removeKey(cache.descriptor.key(key.bytes), from: cache)
-            case .older(let key, let stamp):
-                return try await replayWrite(of: cache.descriptor.key(key.bytes), at: stamp, in: cache)
-            case .tags:
-                try await removeTags(of: cache)
-            case .cache:
-                try await cache.invalidator.removeAll()
-            }
-            return true
-        } catch {
-            return false
-        }
-    }
-
-    private func removeKey(_ key: HashedKey, from cache: UntypedCache) async throws {
-        let placement = cluster.routing.digest
-        try await cache.derivedValues.changing(.keys([key.hash])) {
-            let removal = try await cache.consistency.write(.tombstone(), to: key)
-            cache.invalidator.noteInvalidation(of: key, at: removal.stamp, under: placement)
-        }
-    }
-
-    /// Removes the key's entry if it is older than a journaled write, and returns whether the replay is complete.
-    private func replayWrite(of key: HashedKey, at stamp: Stamp, in cache: UntypedCache) async throws -> Bool {
-        do {
-            // The old value was readable again until now, so other values may have been derived from it.
-            _ = try await cache.derivedValues.changing(.keys([key.hash])) {
-                try await cache.primaryBackup.write(.tombstone(), to: key, olderThan: stamp)
-            }
-        } catch let error as any CodedError where error.kind == .incompatibleCache {
-            return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
-        }
-
-        // The owner waits for no replica here, but if `ackedBy` exceeds one, a takeover relies on the replicas having every removal.
-        // An invalidated key waits for the replicas too, because its fence can end with the replay.
-        if cache.descriptor.ackedBy > 1 || recent.entry(for: key.hash) != nil {
-            let isConfirmed = await cache.invalidator.confirmRemovalAtReplicas(of: key, at: stamp.predecessor)
-            guard isConfirmed else { return false }
-        }
-
-        guard CallerJournal.isReplayFinal(isObserver: cluster.isObserver, holdsLease: lease.isHeld) else { return false }
-        cluster.counters.add(.journalReplays)
-        return true
-    }
-
-    /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.
-    package func drain(within timeout: Duration) async -> Bool {
-        let deadline = ClusterClock.monotonicNow + TimeSpan(timeout)
-        while !isIdle, ClusterClock.monotonicNow < deadline {
-            tick()
-            do {
-                try await ClusterClock.sleep(for: Self.drainPollInterval)
-            } catch {
-                break
-            }
-        }
-        return isIdle
+    /// Drops the pending tags of a cache that no longer exists.
+    func discardTags(in cache: CacheIndex) {
+        change { $0.removeTags(in: cache) }
     }
 }

@@ -30,6 +30,7 @@ package final class PlacementUpdater: Sendable {
     private let coherence: NearCoherence
     private let writes: WriteTracking
     private let pendingRemovals: PendingRemovals
+    private let removalRetrier: RemovalRetrier
     private let lostSlots: LostSlotTracker
     private let plugins: Plugins
 
@@ -40,6 +41,7 @@ package final class PlacementUpdater: Sendable {
         coherence: NearCoherence,
         writes: WriteTracking,
         pendingRemovals: PendingRemovals,
+        removalRetrier: RemovalRetrier,
         lostSlots: LostSlotTracker,
         plugins: Plugins
     ) {
@@ -49,6 +51,7 @@ package final class PlacementUpdater: Sendable {
         self.coherence = coherence
         self.writes = writes
         self.pendingRemovals = pendingRemovals
+        self.removalRetrier = removalRetrier
         self.lostSlots = lostSlots
         self.plugins = plugins
     }
@@ -113,7 +116,7 @@ package final class PlacementUpdater: Sendable {
         plugins.send(.didChangePlacement(routing, before: old, moved: moved))
         replicator.send(effects)
         writes.journal.tick()
-        pendingRemovals.tick()
+        removalRetrier.tick()
     }
 
     private func placementInput(for routing: Routing) -> ReplicaMachine.Input {

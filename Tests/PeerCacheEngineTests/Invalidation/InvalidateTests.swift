@@ -84,7 +84,6 @@ import PeerCacheTestTraits
             let invalidations = PendingRemovals(
                 cluster: untyped.cluster,
                 caches: untyped.owner.replicator.caches,
-                lease: untyped.owner.replicator.lease,
                 bytesMax: 10_000
             )
             for key in 0..<1_000 {
@@ -92,7 +91,13 @@ import PeerCacheTestTraits
             }
             #expect(invalidations.pendingCount < 100)
             #expect(invalidations.covers(untyped.descriptor.key(1.keyBytes), of: untyped.descriptor))
-            #expect(await invalidations.drain(within: .seconds(20)))
+            let retrier = RemovalRetrier(
+                cluster: untyped.cluster,
+                caches: untyped.owner.replicator.caches,
+                lease: untyped.owner.replicator.lease,
+                pendingRemovals: invalidations
+            )
+            #expect(await retrier.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }
     }
@@ -105,7 +110,6 @@ import PeerCacheTestTraits
             let invalidations = PendingRemovals(
                 cluster: untyped.cluster,
                 caches: untyped.owner.replicator.caches,
-                lease: untyped.owner.replicator.lease,
                 bytesMax: 10_000
             )
             invalidations.enqueue(.key(OwnedKey(untyped.descriptor.key(1.keyBytes), of: untyped.descriptor)))
@@ -115,7 +119,13 @@ import PeerCacheTestTraits
                 invalidations.discard(rewritten, of: untyped.descriptor, upTo: invalidations.sequenceNumber)
             }
             #expect(invalidations.queueLength < 10)
-            #expect(await invalidations.drain(within: .seconds(20)))
+            let retrier = RemovalRetrier(
+                cluster: untyped.cluster,
+                caches: untyped.owner.replicator.caches,
+                lease: untyped.owner.replicator.lease,
+                pendingRemovals: invalidations
+            )
+            #expect(await retrier.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }
     }
@@ -151,7 +161,6 @@ import PeerCacheTestTraits
             let invalidations = PendingRemovals(
                 cluster: untyped.cluster,
                 caches: untyped.owner.replicator.caches,
-                lease: untyped.owner.replicator.lease,
                 bytesMax: 10_000
             )
             invalidations.enqueue(.key(OwnedKey(key, of: untyped.descriptor)))

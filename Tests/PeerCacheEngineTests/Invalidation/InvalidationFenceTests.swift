@@ -165,7 +165,6 @@ import Testing
             let pending = PendingRemovals(
                 cluster: peer.cluster,
                 caches: peer.engine.caches,
-                lease: untyped.owner.replicator.lease,
                 bytesMax: 0
             )
             let key = untyped.descriptor.key(1.keyBytes)

@@ -31,7 +31,7 @@ import Testing
     private func replay(_ written: Stamp, from caller: CachePeer) async {
         let cache = carts(caller).untyped
         cache.fences.pendingRemovals.enqueue(.older(OwnedKey(cache.descriptor.key(Self.id.keyBytes), of: cache.descriptor), than: written))
-        let isComplete = await cache.fences.pendingRemovals.drain(within: .seconds(5))
+        let isComplete = await caller.engine.removalRetrier.drain(within: .seconds(5))
         #expect(isComplete)
     }
 

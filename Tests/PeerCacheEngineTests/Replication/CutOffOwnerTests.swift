@@ -200,7 +200,7 @@ import PeerCacheTestTraits
             engine.pendingRemovals.enqueue(
                 .older(OwnedKey(cache.descriptor.key(number.keyBytes), of: cache.descriptor), than: engine.cluster.makeStamp(above: .zero))
             )
-            #expect(await !engine.pendingRemovals.drain(within: .seconds(1)))
+            #expect(await !engine.removalRetrier.drain(within: .seconds(1)))
             try await cluster.heal()
             try await eventually("the replay is confirmed") { engine.pendingRemovals.isIdle }
         }
