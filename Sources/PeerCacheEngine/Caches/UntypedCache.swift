@@ -40,6 +40,7 @@ package final class UntypedCache: Sendable {
     package let responder: CacheResponder
     let loadServer: LoadServer
     let replicaServer: ReplicaServer
+    let listingServer: ListingServer
     let ownerServer: OwnerServer
 
     // MARK: Client
@@ -91,6 +92,7 @@ package final class UntypedCache: Sendable {
         responder = ownerLayer.responder
         loadServer = ownerLayer.loadServer
         replicaServer = ownerLayer.replicaServer
+        listingServer = ownerLayer.listingServer
         ownerServer = ownerLayer.ownerServer
 
         let clientLayer = ClientLayer(definition, services: services, local: localLayer, loader: loaderLayer, owner: ownerLayer)

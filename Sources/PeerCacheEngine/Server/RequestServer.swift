@@ -71,7 +71,7 @@ final class RequestServer: MessageHandler {
             }
         case .listKeys(let placement):
             if let request = request(isForOwner: true) {
-                request.cache.keyLister.serve(request, under: placement)
+                request.cache.listingServer.serve(request, under: placement)
             }
         case .clear(let stamp, let scope):
             removals.clear(message, upTo: stamp, scope)

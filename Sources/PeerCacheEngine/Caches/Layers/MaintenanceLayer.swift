@@ -33,10 +33,7 @@ struct MaintenanceLayer {
         keyLister = KeyLister(
             cluster: local.cluster,
             cache: local.descriptor,
-            store: services.store,
-            replicator: services.replicator,
-            strictSupport: definition.strictSupport,
-            entries: local.entries,
+            listingServer: owner.listingServer,
             consistency: client.consistency
         )
 

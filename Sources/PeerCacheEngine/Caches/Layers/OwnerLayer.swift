@@ -6,6 +6,7 @@ struct OwnerLayer {
     let responder: CacheResponder
     let loadServer: LoadServer
     let replicaServer: ReplicaServer
+    let listingServer: ListingServer
     let ownerServer: OwnerServer
 
     init(_ definition: CacheDefinition, services: PeerServices, local: LocalLayer, loader: LoaderLayer) {
@@ -52,6 +53,15 @@ struct OwnerLayer {
             nearCache: local.nearCache,
             primaryResolver: loader.primaryResolver,
             responder: responder
+        )
+
+        listingServer = ListingServer(
+            cluster: local.cluster,
+            cache: local.descriptor,
+            store: services.store,
+            replicator: services.replicator,
+            strictSupport: definition.strictSupport,
+            entries: local.entries
         )
 
         ownerServer = OwnerServer(
