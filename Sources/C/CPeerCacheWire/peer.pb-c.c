@@ -451,7 +451,7 @@ static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Request, deadline_ms),
+    offsetof(Peercache__Request, timeout_ms),
     NULL,
     NULL,
     0,             /* flags */

@@ -18,26 +18,28 @@ package struct RequestFlags: OptionSet, Sendable {
     /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
     package static var none: RequestFlags { RequestFlags(rawValue: 0) }
     /// The owner is unresponsive, so the receiving replica should answer the read from its store, without loading.
-    package static let fallback = RequestFlags(rawValue: 1 << 0)
+    package static let fromReplica = RequestFlags(rawValue: 1 << 0)
     /// The write is a removal.
     package static let tombstone = RequestFlags(rawValue: 1 << 1)
     /// In a `replicate` request, means that the value came from a loader and is subject to the admission policy.
     package static let fill = RequestFlags(rawValue: 1 << 2)
-    /// Marks a request that is part of a slot transfer. A `get` that also has the `fallback` flag returns the key's entry, or the latest
-    /// known stamp if there is no entry. A `pull` treats a slot as absent if the receiver stores it only for strict caches.
-    package static let transfer = RequestFlags(rawValue: 1 << 3)
+    /// In a `pull` request, means that a slot counts as absent if the receiver stores it only for strict caches.
+    package static let takeover = RequestFlags(rawValue: 1 << 3)
+    /// In a `fromReplica` read, asks for the key's entry, or for the latest known stamp if there is no entry. It shares the bit of
+    /// ``takeover``.
+    package static let fetch = RequestFlags(rawValue: 1 << 3)
     /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
     package static let wantsValue = RequestFlags(rawValue: 1 << 4)
     /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
     package static let usesNear = RequestFlags(rawValue: 1 << 16)
     /// Asks for the value only if it fits in the response's frame. The caller fetches a larger value later, from an up-to-date replica.
     package static let onlyIfSmall = RequestFlags(rawValue: 1 << 17)
-    /// In a `pull` or a `fallback` read, asks for expired values too. The sender keeps them for the same time as the receiver.
+    /// In a `pull` or a `fromReplica` read, asks for expired values too. The sender keeps them for the same time as the receiver.
     package static let allowsExpired = RequestFlags(rawValue: 1 << 18)
     /// In a strict cache's `get` request, asks the owner to refresh the value that has the request's stamp. No response is sent.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
     /// In a `get` request, means that the caller can load the key itself. The owner may then respond with the status `load`.
-    package static let callerLoads = RequestFlags(rawValue: 1 << 20)
+    package static let callerCanLoad = RequestFlags(rawValue: 1 << 20)
     /// In an `endLease` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also
     /// set, the caller loaded a value that is too large to send.
     package static let unstored = RequestFlags(rawValue: 1 << 21)
@@ -61,7 +63,8 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [
-        .fallback, .tombstone, .fill, .transfer, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerLoads, .unstored,
+        .fromReplica, .tombstone, .fill, .takeover, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerCanLoad,
+        .unstored,
         .failed, .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
     ]
 }

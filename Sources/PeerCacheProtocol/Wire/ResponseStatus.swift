@@ -43,7 +43,7 @@ package enum ResponseStatus: UInt32, Sendable {
     /// The `set` or `remove` was not applied, because its deadline had passed. A caller that is still waiting retries.
     case tooLate = 22
     /// The owner asks the caller to load the key and to send the result in an `endLease` request. The `lease` field holds the lease. Only a
-    /// `get` with the `callerLoads` flag receives this status. If the response has a time to live, it also carries the old value.
+    /// `get` with the `callerCanLoad` flag receives this status. If the response has a time to live, it also carries the old value.
     case load = 23
     /// The `compareAndSet` was not applied, because the key's latest known stamp has changed.
     case conflict = 24

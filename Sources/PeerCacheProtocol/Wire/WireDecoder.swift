@@ -103,7 +103,7 @@ package final class WireDecoder {
         }
         var request = WireRequest(kind: kind, cache: try cacheName(message.cache))
         request.id = message.id
-        request.timeout = message.deadline_ms == 0 ? nil : .milliseconds(Int64(message.deadline_ms))
+        request.timeout = message.timeout_ms == 0 ? nil : .milliseconds(Int64(message.timeout_ms))
         request.fingerprint = message.fingerprint
         request.key = try key(message.key)
         request.value = UnsafeRawBufferPointer(message.value)

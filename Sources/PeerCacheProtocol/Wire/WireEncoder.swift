@@ -57,7 +57,7 @@ package enum WireEncoder {
         var message = empty(peercache__request__init)
         message.id = request.id
         message.kind = request.kind.rawValue
-        message.deadline_ms = UInt32(clamping: request.timeout?.millisecondsRoundedUp ?? 0)
+        message.timeout_ms = UInt32(clamping: request.timeout?.millisecondsRoundedUp ?? 0)
         message.cache = .init(request.cache)
         message.fingerprint = request.fingerprint
         message.key = .init(request.key)

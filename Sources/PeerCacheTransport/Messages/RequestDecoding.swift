@@ -61,7 +61,7 @@ extension Request {
                 .slotReport(placement: wire.placement)
             case .pull:
                 .pull(
-                    isTakeover: wire.has(.transfer),
+                    isTakeover: wire.has(.takeover),
                     allowsExpired: wire.has(.allowsExpired),
                     since: wire.stamp.clock,
                     placement: wire.placement
@@ -107,12 +107,12 @@ extension Request {
 
     /// Decodes one of the requests that share the wire kind `get`.
     private static func singleRead(_ wire: WireRequest, usesNear: Bool) -> Request {
-        if wire.has(.fallback) {
-            if wire.has(.transfer) {
+        if wire.has(.fromReplica) {
+            if wire.has(.fetch) {
                 return .fetch(allowsExpired: wire.has(.allowsExpired), onlyIfSmall: wire.has(.onlyIfSmall))
             }
             if wire.has(.refresh) {
-                return .reload(replacing: wire.stamp, callerCanLoad: wire.has(.callerLoads))
+                return .reload(replacing: wire.stamp, callerCanLoad: wire.has(.callerCanLoad))
             }
             return .getFromReplica(allowsExpired: wire.has(.allowsExpired))
         }

@@ -76,10 +76,10 @@ extension Request {
             wire.kind = .getMany
             wire.set(.usesNear, if: usesNear)
         case .getFromReplica(let allowsExpired):
-            wire.flags = .fallback
+            wire.flags = .fromReplica
             wire.set(.allowsExpired, if: allowsExpired)
         case .fetch(let allowsExpired, let onlyIfSmall):
-            wire.flags = [.fallback, .transfer]
+            wire.flags = [.fromReplica, .fetch]
             wire.set(.allowsExpired, if: allowsExpired)
             wire.set(.onlyIfSmall, if: onlyIfSmall)
         case .refresh(let stamp):
@@ -88,8 +88,8 @@ extension Request {
         case .reload(let stamp, let callerCanLoad):
             wire.stamp = stamp
             // A peer that does not know this request decodes it as `getFromReplica`, and responds immediately without loading.
-            wire.flags = [.fallback, .refresh]
-            wire.set(.callerLoads, if: callerCanLoad)
+            wire.flags = [.fromReplica, .refresh]
+            wire.set(.callerCanLoad, if: callerCanLoad)
         case .endLease(let lease, let replaced, let outcome):
             wire.kind = .endLease
             wire.lease = lease
@@ -156,7 +156,7 @@ extension Request {
             wire.kind = .pull
             wire.stamp = Stamp(clock: since, origin: 0)
             wire.placement = placement
-            wire.set(.transfer, if: isTakeover)
+            wire.set(.takeover, if: isTakeover)
             wire.set(.allowsExpired, if: allowsExpired)
         case .compare:
             wire.kind = .compare

@@ -24,14 +24,14 @@ extension WireRequest {
     }
 
     var loader: Request.Loader {
-        if has(.callerLoads) {
+        if has(.callerCanLoad) {
             return .caller
         }
         return has(.callerLoadsIfOwnerCannot) ? .callerIfOwnerCannot : .owner
     }
 
     mutating func set(_ loader: Request.Loader) {
-        set(.callerLoads, if: loader == .caller)
+        set(.callerCanLoad, if: loader == .caller)
         set(.callerLoadsIfOwnerCannot, if: loader == .callerIfOwnerCannot)
     }
 

@@ -18,7 +18,7 @@ import Testing
         invalidations 9/16*, chunks_acknowledged 10/6*
         Hello: member 1/16, hash_fingerprint 2/9, placement_rule 3/6, slots 4/6, buckets_per_slot 5/6, clock_weight 6/6, \
         development_scope 7/9
-        Request: id 1/8, kind 2/6, deadline_ms 3/6, cache 4/15, fingerprint 5/7, key 6/15, value 7/15, ttl_ms 8/8, stamp_clock 9/9, \
+        Request: id 1/8, kind 2/6, timeout_ms 3/6, cache 4/15, fingerprint 5/7, key 6/15, value 7/15, ttl_ms 8/8, stamp_clock 9/9, \
         stamp_origin 10/7, flags 11/6, chunked 12/8, placement 14/9, quorum_code 15/6, trace 16/15, expected_clock 18/9, \
         expected_origin 19/7, lease 21/9, tags 60/15
         Response: id 1/8, status 2/6, value 3/15, ttl_ms 4/8, stamp_clock 5/9, stamp_origin 6/7, chunked 7/8, message 8/15, placement 9/9, \
@@ -126,7 +126,7 @@ import Testing
         #expect(names(Accusation.Step.self) == "accuse 0, vote 1, objection 2")
         #expect(names(WireEntry.Kind.self) == "value 0, tombstone 1, deferred 2")
         let flags: [RequestFlags] = [
-            .fallback, .tombstone, .fill, .transfer, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerLoads,
+            .fromReplica, .tombstone, .fill, .takeover, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerCanLoad,
             .unstored, .failed,
             .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
         ]

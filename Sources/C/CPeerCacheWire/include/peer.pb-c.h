@@ -97,7 +97,7 @@ struct  Peercache__Request
   ProtobufCMessage base;
   uint64_t id;
   uint32_t kind;
-  uint32_t deadline_ms;
+  uint32_t timeout_ms;
   ProtobufCBinaryData cache;
   uint32_t fingerprint;
   ProtobufCBinaryData key;
