@@ -359,9 +359,16 @@ package final class SingleFlight: WaitQueue {
         }
     }
 
+    private func outcome(of result: LoadResult) -> LoadCoalescer.Outcome {
+        if result.isLoaderFailure {
+            return .failed
+        }
+        return result.isUnstoredValue ? .discarded : .succeeded
+    }
+
     private func finished(_ lease: Stamp, _ result: LoadResult) {
         var effects: [LoadCoalescer.Effect] = []
-        let input = LoadCoalescer.Input.finished(lease: lease, hasFailed: result.isLoaderFailure, isDiscarded: result.isUnstoredValue)
+        let input = LoadCoalescer.Input.finished(lease: lease, outcome: outcome(of: result))
         state.withLock { state in
             state.tasks[lease] = nil
             state.coalescer.handle(input, now: clock.nowForLoads(), into: &effects)

@@ -29,11 +29,19 @@ package struct LoadCoalescer: Sendable {
         case needsDataSource(lease: Stamp, hasLoader: Bool)
         /// The leaseholder has delivered its result. If `waiter` is not `nil`, it is added to the load's waiters.
         case delivered(by: WaiterID, waiter: WaiterID?)
-        /// The loader finished. This may be reported repeatedly, or after the timeout. `isDiscarded` is true if the result was not stored.
-        case finished(lease: Stamp, hasFailed: Bool = false, isDiscarded: Bool = false)
+        /// The loader finished. This may be reported repeatedly, or after the timeout.
+        case finished(lease: Stamp, outcome: Outcome = .succeeded)
         /// The waiter, which may hold the lease, was cancelled, disconnected or served in another way.
         case abandoned(waiter: WaiterID)
         case tick
+    }
+
+    /// How a load ended, which determines whether the key's refreshes back off.
+    package enum Outcome: Sendable {
+        case succeeded
+        /// The loader returned a value that was not stored.
+        case discarded
+        case failed
     }
 
     package enum Effect: Sendable, Equatable {
@@ -174,8 +182,8 @@ package struct LoadCoalescer: Sendable {
             beginGrants(lease, hasLoader: hasLoader, now: now, &effects)
         case .delivered(let leaseholder, let waiter):
             delivered(by: leaseholder, waiter: waiter)
-        case .finished(let lease, let hasFailed, let isDiscarded):
-            finish(lease, hasFailed: hasFailed, isDiscarded: isDiscarded, now: now, &effects)
+        case .finished(let lease, let outcome):
+            finish(lease, outcome: outcome, now: now, &effects)
         case .abandoned(let waiter):
             abandon(waiter, &effects)
         case .tick:
@@ -250,13 +258,13 @@ package struct LoadCoalescer: Sendable {
         }
     }
 
-    private mutating func finish(_ lease: Stamp, hasFailed: Bool, isDiscarded: Bool, now: Instant, _ effects: inout [Effect]) {
+    private mutating func finish(_ lease: Stamp, outcome: Outcome, now: Instant, _ effects: inout [Effect]) {
         // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
         guard let load = remove(lease) else { return }
 
         // A refresh that stored nothing counts as a failure, so that the key backs off. Otherwise every read would refresh it again.
-        let wasUseless = isDiscarded && load.waiters.isEmpty
-        if !hasFailed, !wasUseless {
+        let wasUseless = outcome == .discarded && load.waiters.isEmpty
+        if outcome != .failed, !wasUseless {
             backoff.succeeded(load.key.hash)
         } else if load.continuesWithoutWaiters {
             backoff.failed(load.key.hash, at: now)

@@ -67,7 +67,7 @@ import PeerCacheTestTraits
         for seconds in [1, 2, 4, 8, 16, 30, 30] {
             refresh(lease: lease)
             #expect(effects.last == .startLoader(key, lease: stamp(lease)), "\(seconds) s")
-            handle(.finished(lease: stamp(lease), hasFailed: true))
+            handle(.finished(lease: stamp(lease), outcome: .failed))
             lease += 1
             now = now + .seconds(seconds) + .nanoseconds(-1)
             let before = effects.count
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         refresh(lease: 100)
         handle(.finished(lease: stamp(100)))
         refresh(lease: 101)
-        handle(.finished(lease: stamp(101), hasFailed: true))
+        handle(.finished(lease: stamp(101), outcome: .failed))
         now = now + .seconds(1)
         #expect(progress() == .none, "a success resets the backoff")
     }
@@ -88,10 +88,10 @@ import PeerCacheTestTraits
     /// Refreshes pause after a failed load. A miss is loaded anyway, because there is no cached value to serve instead.
     @Test mutating func aMissIsLoadedDuringThePause() {
         refresh(lease: 7)
-        handle(.finished(lease: stamp(7), hasFailed: true))
+        handle(.finished(lease: stamp(7), outcome: .failed))
         handle(.miss(key, waiter: 1, lease: stamp(8), latestKnownStamp: stamp(1)))
         #expect(effects.last == .startLoader(key, lease: stamp(8)))
-        handle(.finished(lease: stamp(8), hasFailed: true))
+        handle(.finished(lease: stamp(8), outcome: .failed))
         now = now + .seconds(1)
         #expect(progress() == .none, "the failure does not extend the backoff")
     }
