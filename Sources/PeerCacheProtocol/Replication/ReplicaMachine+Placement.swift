@@ -93,8 +93,7 @@ extension ReplicaMachine {
             states[slot].copy?.isLastOwner = false
         }
         if change.marksCopiesStale, hadCopy {
-            states[slot].copy?.isStale = true
-            states[slot].copy?.wasReplicaThroughout = false
+            states[slot].copy?.staleness = .possiblyReplaced
         }
 
         let gainsCaches = gainsCaches(from: oldRank, to: newRank, oldMaxCopies: change.oldMaxCopies)

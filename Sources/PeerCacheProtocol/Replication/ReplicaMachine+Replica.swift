@@ -100,10 +100,10 @@ extension ReplicaMachine {
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter {
                 continue
             }
-            let wasReplicaUntilNow = copy.isStale ? copy.wasReplicaThroughout : copy.isComplete
+            let wasReplicaUntilNow = copy.isStale ? copy.staleness == .missedSingleWrites : copy.isComplete
             // A peer reports itself if it was declared dead. Other peers have then confirmed writes in its place.
-            copy.wasReplicaThroughout = wasReplicaUntilNow && reporter != me
-            copy.isStale = true
+            let wasReplicaThroughout = wasReplicaUntilNow && reporter != me
+            copy.staleness = wasReplicaThroughout ? .missedSingleWrites : .possiblyReplaced
             states[slot].copy = copy
             states[slot].needsTransfer = true
             if states[slot].rank == Rank.owner {

@@ -191,14 +191,16 @@ extension ReplicaMachine {
     private mutating func prepareOwnCopy(of slot: Slot, for plan: TransferPlan, _ effects: inout [Effect]) {
         for step in plan.steps {
             if case .mergeStale(_, .replicas) = step.mode {
-                states[slot].copy?.isStale = true
+                states[slot].copy?.markStale()
             }
         }
         guard let coverage = plan.ownCoverage, let own = states[slot].copy else { return }
         effects.append(.store(slot, .keepOnly(coverage)))
         switch coverage {
         case .nothing:
-            states[slot].copy?.wasReplicaThroughout = false
+            if own.isStale {
+                states[slot].copy?.staleness = .possiblyReplaced
+            }
         case .base(let rank):
             states[slot].copy?.rank = max(own.rank, rank)
         case .replicas:

@@ -2,6 +2,15 @@ package import PeerCacheCore
 
 /// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
+    /// Whether a copy is known to have missed writes, and why.
+    package enum Staleness: Hashable, Sendable {
+        case notStale
+        /// Single writes did not reach the copy, but no other peer has taken its place as a replica.
+        case missedSingleWrites
+        /// Another peer may have taken this peer's place as a replica, and confirmed writes instead of it.
+        case possiblyReplaced
+    }
+
     /// The time at which this copy's group was founded, as a clock reading. A group is a set of peers that operate as one cluster, such as
     /// one side of a long partition. When two groups merge, the older group's copies take precedence.
     ///
@@ -16,10 +25,7 @@ package struct SlotCopy: Hashable, Sendable {
     package var rank: UInt8 = 0
     /// The copy has the slot's full contents from the start of ``term``, and has been receiving replicated writes ever since.
     package var isComplete = false
-    /// The copy is known to have missed writes.
-    package var isStale = false
-    /// The copy is stale only because single writes did not reach it. No other peer has taken its place as a replica.
-    package var wasReplicaThroughout = false
+    package var staleness = Staleness.notStale
     /// This peer was the owner during ``term``, and the slot has changed owners at most one time after that.
     package var isLastOwner = false
     /// This peer was paused for a long time in a two-peer cluster. The other peer may have continued alone during the pause.
@@ -48,6 +54,16 @@ package struct SlotCopy: Hashable, Sendable {
         self.rank = rank
         self.isComplete = isComplete
         self.isLastOwner = isLastOwner
+    }
+
+    /// Whether the copy is known to have missed writes.
+    package var isStale: Bool { staleness != .notStale }
+
+    /// Marks the copy as stale. A copy that is already stale keeps its reason.
+    mutating func markStale() {
+        if !isStale {
+            staleness = .possiblyReplaced
+        }
     }
 
     /// Hashes only the properties that usually tell copies apart, because each ``SlotReport`` hashes thousands of them.

@@ -122,7 +122,7 @@ extension SlotReport {
         flags.insert(.dormant, if: copy.isDormant)
         flags.insert(.catchingUp, if: copy.isCatchingUp)
         // All eight flags are taken. A stale copy has no use for its previous term, so that field carries a ninth.
-        let previousTerm = copy.wasReplicaThroughout ? copy.term : copy.previousTerm
+        let previousTerm = copy.staleness == .missedSingleWrites ? copy.term : copy.previousTerm
 
         bytes.append(littleEndian: copy.origin.rawValue)
         bytes.append(littleEndian: copy.term.rawValue)
@@ -164,14 +164,16 @@ extension SlotReport {
 
         let flags = Flags(rawValue: bytes[offset + CopyLayout.flags])
         copy.isComplete = flags.contains(.complete)
-        copy.isStale = flags.contains(.stale)
         copy.isLastOwner = flags.contains(.lastOwner)
         copy.isEmpty = flags.contains(.empty)
         copy.isServing = flags.contains(.serving)
         copy.hasLaggingReplica = flags.contains(.laggingReplica)
         copy.isDormant = flags.contains(.dormant)
         copy.isCatchingUp = flags.contains(.catchingUp)
-        copy.wasReplicaThroughout = copy.isStale && copy.isComplete && copy.previousTerm == copy.term
+        if flags.contains(.stale) {
+            let wasReplicaThroughout = copy.isComplete && copy.previousTerm == copy.term
+            copy.staleness = wasReplicaThroughout ? .missedSingleWrites : .possiblyReplaced
+        }
         return copy
     }
 

@@ -16,7 +16,7 @@ package enum StaleCoverage: Hashable, Sendable {
     init(of staleCopies: [SlotCopy], origin: ClockReading, term: ClockReading) {
         let wereReplicasThroughout = staleCopies.allSatisfy { copy in
             let isOfLastTerm = copy.origin == origin && copy.term == term
-            let wasActiveReplica = copy.wasReplicaThroughout && !copy.isLastOwner && !copy.isDormant
+            let wasActiveReplica = copy.staleness == .missedSingleWrites && !copy.isLastOwner && !copy.isDormant
             return isOfLastTerm && wasActiveReplica
         }
         // Two copies of one rank are a replica and its replacement, which count as one.

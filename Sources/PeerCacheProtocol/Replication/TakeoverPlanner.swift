@@ -71,7 +71,7 @@ struct TakeoverPlanner {
         for index in copies.indices where copies[index].copy.isDormant {
             let dormantOrigin = copies[index].copy.origin
             if successors.contains(where: { $0.origin > dormantOrigin }) {
-                copies[index].copy.isStale = true
+                copies[index].copy.markStale()
             }
         }
     }

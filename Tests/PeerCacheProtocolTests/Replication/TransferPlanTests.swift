@@ -22,8 +22,7 @@ import PeerCacheTestTraits
 
     private func replica(rank: UInt8, term: UInt64 = 100, isStale: Bool = false) -> SlotCopy {
         var copy = SlotCopy(origin: ClockReading(rawValue: 10), term: ClockReading(rawValue: term), rank: rank, isComplete: true)
-        copy.isStale = isStale
-        copy.wasReplicaThroughout = isStale
+        copy.staleness = isStale ? .missedSingleWrites : .notStale
         return copy
     }
 
@@ -46,7 +45,7 @@ import PeerCacheTestTraits
 
     @Test func staleCopyOfAnotherGroupContributesItsRemovals() {
         var other = SlotCopy(origin: ClockReading(rawValue: 300), term: ClockReading(rawValue: 300), rank: 1, isComplete: true)
-        other.isStale = true
+        other.staleness = .possiblyReplaced
         #expect(plan(lastOwner, other).steps == [.init(a, .mergeRemovals)])
     }
 
@@ -127,7 +126,7 @@ import PeerCacheTestTraits
 
     @Test func staleCopiesAreDiscardedIfAnotherPeerMayHaveConfirmedAWrite() {
         var returned = replica(rank: 2, isStale: true)
-        returned.wasReplicaThroughout = false
+        returned.staleness = .possiblyReplaced
         for other in [returned, replica(rank: 2, term: 50, isStale: true), replica(rank: 1, isStale: true)] {
             let discarding = plan(replica(rank: 1, isStale: true), other)
             #expect(discarding.steps.isEmpty)
@@ -149,7 +148,7 @@ import PeerCacheTestTraits
 
     @Test func reportSurvivesEncodingAndRejectsTruncation() throws {
         var flagged = replica(rank: 3)
-        flagged.isStale = true
+        flagged.staleness = .possiblyReplaced
         flagged.previousTerm = ClockReading(rawValue: 7)
         flagged.isEmpty = true
         flagged.isServing = true
