@@ -24,7 +24,7 @@ package final class PeerLifecycle: Sendable {
     private let phase = Lock(Phase.idle)
     /// Whether the phase is `running` or `alone`. This is an atomic so that operations can check it without taking the lock.
     private let isOpen = Atomic(false)
-    private let hasWarned = Atomic(false)
+    private let neverRunLog = LogThrottle<SingleTopic>()
     private let hasBeenKilled = Atomic(false)
     private let isStopRequested = Atomic(false)
     private let hasRun = Atomic(false)
@@ -259,8 +259,7 @@ package final class PeerLifecycle: Sendable {
     /// Logs a one-time warning if `run()` was never called. Operations also throw, but web frameworks often hide those errors.
     private func warnIfIdle() {
         guard case .idle = currentPhase else { return }
-        let hadWarned = hasWarned.exchange(true, ordering: .relaxed)
-        guard !hadWarned else { return }
+        guard neverRunLog.admits() else { return }
         logger.warning("A cache is in use, but its peer was never run; call `start()` or `run()`, or add the peer to a ServiceGroup")
     }
 }

@@ -28,8 +28,7 @@ extension PeerTransport {
         }
         // An observer cannot link two scopes, because it is not a member.
         guard role == .peer else { return true }
-        let hasWarned = state.withLock { exchange(&$0.hasWarnedOfUnscopedPeer, with: true) }
-        if !hasWarned {
+        if unscopedPeerLog.admits() {
             configuration.logger.warning(
                 """
                 Joined an instance that does not keep users and checkouts apart, probably of an earlier PeerCache release; \

@@ -168,7 +168,7 @@ extension PeerTransport {
     /// Returns whether the error is a resource shortage that prevents new connections. A shortage is logged at most once a minute.
     private func warnIfShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
-        if shouldWarn(lastWarnedAt: \.shortageWarningAt) {
+        if shortageLog.admits() {
             configuration.logger.warning("Cannot open more connections: \(shortage)")
         }
         return true

@@ -7,7 +7,6 @@ internal import PeerCacheCore
 /// A connection normally has a second descriptor (``DirectSocket``), whose only purpose is to lower latency. Near the limit, the transport
 /// logs a warning, closes these extra descriptors and stops creating them.
 extension PeerTransport {
-    private static let warningInterval = TimeSpan.seconds(60)
     /// Added to the time until the clock's next tick, so that the checks run about once a second and coincide with a tick.
     private static let descriptorCheckDelay = Duration.milliseconds(900)
 
@@ -47,22 +46,10 @@ extension PeerTransport {
         for connection in directory.everyConnection {
             connection.state.withLock { $0.directSocket = nil }
         }
-        guard shouldWarn(lastWarnedAt: \.descriptorWarningAt) else { return }
+        guard descriptorLimitLog.admits() else { return }
         configuration.logger.warning(
             "The process is close to its limit of open file descriptors and may crash if it reaches it; raise the limit (ulimit -n)",
             metadata: [LogKey.limit.rawValue: "\(FileDescriptors.limit ?? 0)"]
         )
-    }
-
-    /// Returns `true` at most once a minute, to rate-limit a warning. `lastWarnedAt` stores when that warning was last allowed.
-    func shouldWarn(lastWarnedAt: WritableKeyPath<State, MonotonicTime?>) -> Bool {
-        let now = ClusterClock.monotonicNow
-        return state.withLock { state in
-            if let last = state[keyPath: lastWarnedAt], now - last < Self.warningInterval {
-                return false
-            }
-            state[keyPath: lastWarnedAt] = now
-            return true
-        }
     }
 }

@@ -47,12 +47,7 @@ package final class PeerTransport: Sendable {
         /// The first handshake message of each pending dial.
         var sentHellos: [ConnectionID: SentHello] = [:]
         var observerCount = 0
-        /// The time of the last warning that no more connections can be opened.
-        var shortageWarningAt: MonotonicTime?
-        /// When the last warning about the file descriptor limit was logged.
-        var descriptorWarningAt: MonotonicTime?
         var isNearDescriptorLimit = false
-        var hasWarnedOfUnscopedPeer = false
         /// Set while the advertised address is provisional.
         var provisionalListener: WildcardListener?
         /// Peers that a test has cut off from this one.
@@ -74,6 +69,10 @@ package final class PeerTransport: Sendable {
     let state = Lock(State())
     let admission = HandshakeAdmission()
     let countsState = Lock(TransportCounts())
+    /// Limits the warning that no more connections can be opened.
+    let shortageLog = LogThrottle<SingleTopic>(interval: .seconds(60))
+    let descriptorLimitLog = LogThrottle<SingleTopic>(interval: .seconds(60))
+    let unscopedPeerLog = LogThrottle<SingleTopic>()
 
     package init(
         _ configuration: TransportConfiguration,

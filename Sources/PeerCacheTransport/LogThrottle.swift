@@ -1,3 +1,5 @@
+internal import PeerCacheCore
+
 /// Limits how often a warning is logged. Each topic is admitted once, or once per interval.
 package final class LogThrottle<Topic: Hashable & Sendable>: Sendable {
     private let interval: Duration?
