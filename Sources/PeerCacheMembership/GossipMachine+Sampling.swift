@@ -2,6 +2,16 @@ internal import PeerCacheCore
 
 /// Chooses random members to receive gossip, relay probes and take part in full syncs.
 extension GossipMachine {
+    /// The limits that determine how members are sampled.
+    private enum SamplingLimits {
+        /// A list is short if it has at most this many links for each wanted or excluded member, plus ``extraLinks``.
+        static let linksPerMember = 4
+        static let extraLinks = 16
+        /// Sampling from a long list stops after this many draws for each wanted member, plus ``extraDraws``.
+        static let drawsPerMember = 8
+        static let extraDraws = 16
+    }
+
     /// Returns up to `count` distinct random members other than this peer. They are sampled from `links` rather than the member table,
     /// because after many restarts the table consists mostly of departed members.
     mutating func randomMembers(
@@ -12,14 +22,14 @@ extension GossipMachine {
         guard count > 0, !links.isEmpty else { return [] }
 
         // In a short list, independent draws would often hit members that are excluded or already chosen.
-        let shortListMax = 4 * (count + excluded.count) + 16
+        let shortListMax = SamplingLimits.linksPerMember * (count + excluded.count) + SamplingLimits.extraLinks
         if links.count <= shortListMax {
             let candidates = links.keys.filter { isCandidate($0, except: excluded, where: isEligible) }
             return draw(count, from: candidates)
         }
 
         // In a long list most draws succeed, so filtering the whole list is unnecessary.
-        let attemptsMax = 8 * (count + 2)
+        let attemptsMax = SamplingLimits.drawsPerMember * count + SamplingLimits.extraDraws
         var chosen: [PeerID] = []
         for _ in 0..<attemptsMax where chosen.count < count {
             let index = random.below(links.count)

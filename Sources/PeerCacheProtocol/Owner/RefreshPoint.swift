@@ -18,10 +18,10 @@ package struct RefreshPoint: Hashable, Sendable {
     package func isReached(hash: UInt64, stamp: Stamp, timeLeft: TimeToLive?, now: WallTime) -> Bool {
         guard let timeLeft, timeLeft > .zero else { return false }
         let age = max(.zero, now - stamp.time)
-        let elapsed = Double(age.milliseconds)
-        let lifetime = elapsed + Double(timeLeft.milliseconds)
+        let ageMilliseconds = Double(age.milliseconds)
+        let lifetimeMilliseconds = ageMilliseconds + Double(timeLeft.milliseconds)
         let dueFraction = fraction + jitter(seed: hash ^ stamp.clock.rawValue)
-        return elapsed * Double(Self.whole) >= lifetime * Double(dueFraction)
+        return ageMilliseconds * Double(Self.whole) >= lifetimeMilliseconds * Double(dueFraction)
     }
 
     /// Returns up to half of the fraction that remains after the refresh point.
