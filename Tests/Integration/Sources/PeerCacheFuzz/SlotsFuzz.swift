@@ -162,7 +162,7 @@ struct SlotsFuzz {
                 rank: UInt8(truncatingIfNeeded: flags >> 8)
             )
             copy.isComplete = flags & 1 == 0
-            copy.isStale = flags & 2 != 0
+            copy.staleness = flags & 2 != 0 ? .possiblyReplaced : .notStale
             copy.isLastOwner = flags & 4 != 0
             copy.isEmpty = flags & 8 != 0
             copy.isServing = flags & 16 == 0
