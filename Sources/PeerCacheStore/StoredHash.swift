@@ -4,7 +4,7 @@ internal import PeerCacheCore
 ///
 /// Its top bits select the key's slot and bucket, so each slot and bucket is one range of stored hashes. A cursor that walks through these
 /// ranges is a `UInt64`, so that it can reach ``end``.
-enum StoredHash {
+package enum StoredHash {
     /// The position after the last stored hash.
     static let end: UInt64 = 0x1_0000_0000
     /// The number of bits below the 14 bits that select a slot.
@@ -12,7 +12,7 @@ enum StoredHash {
     /// The number of bits below the 17 bits that select a bucket.
     private static let bucketShift: UInt64 = 15
 
-    static func of(_ hash: UInt64) -> UInt32 {
+    @inlinable package static func of(_ hash: UInt64) -> UInt32 {
         UInt32(truncatingIfNeeded: hash &>> 32)
     }
 

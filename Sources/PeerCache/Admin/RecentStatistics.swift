@@ -237,7 +237,7 @@ final class RecentStatistics: Sendable {
     private func topKeys(_ stats: PeerStatistics, window: TimeSpan) -> [PeerStatus.HotKey] {
         // A hot key's count halves every 30 s. At a steady rate, the count therefore equals the number of reads in 43.3 s (30 s / ln 2).
         // Dividing by that period gives reads per second. The period is shorter if the peer has only just started.
-        let seconds = min(window.seconds, HotKeys.halfLifeSeconds / Self.naturalLogOfTwo)
+        let seconds = min(window.seconds, HotKeys.halfLife.seconds / Self.naturalLogOfTwo)
         return hotKeys.top(Self.hotKeysMax).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.descriptor.keysAreSecret else { return nil }
             return PeerStatus.HotKey(

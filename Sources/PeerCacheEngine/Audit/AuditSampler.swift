@@ -16,7 +16,7 @@ final class AuditSampler: Sendable {
 
     /// Records a read of a key that this peer owns. This takes no lock, and writes nothing if the key is already in the table.
     func recordRead(_ keyHash: UInt64) {
-        let hash = UInt32(keyHash >> 32)
+        let hash = StoredHash.of(keyHash)
         let scrambled = hash &* multiplier.load(ordering: .relaxed)
         let index = Int(scrambled >> (UInt32.bitWidth - Self.indexBits))
         let cell = recentReads.base + index

@@ -70,7 +70,7 @@ package final class SourceComparer: Sendable {
         let keys = Array(owned.prefix(count))
         // If some keys were left out, the next call continues after the last key that is returned.
         if owned.count > count {
-            lastHash = UInt32(keys[count - 1].hash >> 32)
+            lastHash = StoredHash.of(keys[count - 1].hash)
         }
         cursor = lastHash &+ 1
         return keys

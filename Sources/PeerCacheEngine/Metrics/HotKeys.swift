@@ -31,7 +31,7 @@ package final class HotKeys: Sendable {
     private static let keysMax = 128
     /// One in this many reads is sampled.
     static let sampling: UInt64 = 64
-    package static let halfLifeSeconds = 30.0
+    package static let halfLife = TimeSpan.seconds(30)
     /// When `total` exceeds this value, only one in ``thinning`` samples is kept, and its weight is multiplied by ``thinning``. This
     /// happens at about 100,000 reads per second.
     private static let thinningThreshold = 4_000_000.0
