@@ -6,7 +6,7 @@ internal import PeerCacheProtocol
 /// Decides from the other side's hello frame whether an authenticated channel becomes a ``PeerConnection``.
 extension PeerChannelHandler {
     /// The interval between checks for timeouts.
-    private static let sweepInterval = TimeAmount.milliseconds(100)
+    static let sweepInterval = TimeAmount.milliseconds(100)
 
     /// Checks the other side's hello frame, and opens the connection if the two peers are compatible.
     func handleHello(_ hello: WireHello, after result: HandshakeResult, sealer: FrameSealer?, _ context: ChannelHandlerContext) {

@@ -49,9 +49,30 @@ import Testing
         }
     }
 
+    /// Direct writes would make a peer that cannot answer look responsive. Gossip can also force a wait, so the test makes two calls.
+    @Test func callDoesNotBypassAnEventLoopThatHasMissedItsSweep() async throws {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        defer { group.shutdownGracefully { _ in } }
+        try await TransportFixture.run(on: group) { bench in
+            let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 3))
+            let box = UncheckedBox(peer)
+            for _ in 0..<2 {
+                try await call(connection, bytes: 1, answeredBy: box)
+                #expect(try await RawPeer.blocking { Self.waits(connection, box.value, on: group, blockedFor: .milliseconds(200)) })
+            }
+            peer.closeBothWays()
+        }
+    }
+
     /// Blocks all event loops for up to a second, and returns whether a call had to wait for them.
-    private static func waits(_ connection: PeerConnection, _ peer: RawPeer) -> Bool {
-        let loops = Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
+    /// - Parameter blockedFor: How long the loops appear to have been blocked when the call is made.
+    private static func waits(
+        _ connection: PeerConnection,
+        _ peer: RawPeer,
+        on group: MultiThreadedEventLoopGroup = .singleton,
+        blockedFor: TimeSpan = .zero
+    ) -> Bool {
+        let loops = Array(group.makeIterator())
         let areBusy = DispatchSemaphore(value: 0)
         let areFree = DispatchSemaphore(value: 0)
         let haveWaited = DispatchSemaphore(value: 0)
@@ -69,7 +90,7 @@ import Testing
         }
         var sent: UInt64 = 0
         connection.call(
-            now: ClusterClock.monotonicNow,
+            now: ClusterClock.monotonicNow + blockedFor,
             deadline: .distantFuture,
             completion: { _ in hasAnswer.signal() }
         ) { id, frames in

@@ -105,10 +105,14 @@ final class TransportFixture: Sendable {
     }
 
     static func run(
+        on group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
         limits: (inout ConnectionLimits) -> Void = { _ in },
         _ body: (TransportFixture) async throws -> Void
     ) async throws {
-        let bench = try await TransportFixture { limits(&$0.limits) }
+        let bench = try await TransportFixture { configuration in
+            configuration.group = group
+            limits(&configuration.limits)
+        }
         do {
             try await body(bench)
         } catch {
