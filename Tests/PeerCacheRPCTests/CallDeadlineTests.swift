@@ -4,6 +4,7 @@ import NIOPosix
 import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
+import PeerCacheTestRuntime
 import PeerCacheTransport
 import Testing
 
@@ -334,6 +335,55 @@ import PeerCacheTestTraits
                 let error = try await expectError(.peerUnreachable) { _ = try await sessions.entry(id) }
                 #expect(error?.underlying is SlowOwnerError)
             }
+        }
+    }
+
+    /// The connection is idle while a delayed caller waits for a thread. That silence says nothing about the owner.
+    @Test func delayedSessionReadDoesNotTakeASlowOwnerForUnresponsive() async throws {
+        let runtime = try #require(CurrentRuntime.simulated as? TestRuntime)
+        let caller = SimulatedProcess(on: runtime, wallClockError: .zero)
+        caller.preemptTasks(during: .hours(1), upTo: .seconds(1))
+        try await withScriptedOwner { request, _, _ in
+            request.kind == .get
+        } _: { peer, _, _ in
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            // Stop the lease's renewals, which would keep the connection busy. In a large cluster, most connections carry none.
+            peer.engine.replicator.lease.startOver(as: peer.cluster.me)
+            peer.engine.replicator.lease.holdForever()
+            for _ in 0..<10 {
+                let read = Task(executorPreference: caller) {
+                    try await Deadline.limit(to: ClusterClock.monotonicNow) { try await sessions.entry("id") }
+                }
+                let error = try await expectError(.peerUnreachable) { _ = try await read.value }
+                #expect(error?.underlying is SlowOwnerError)
+            }
+        }
+    }
+
+    @Test func createDoesNotLookUpItsNewSessionID() async throws {
+        try await withScriptedOwner { request, _, _ in
+            request.kind == .get
+        } _: { peer, _, owner in
+            _ = try await SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1))).create(1)
+            #expect(owner.count(of: .get) == 0)
+        }
+    }
+
+    /// If the logout removed a legacy session, a repeated logout would find none, and would store no marker.
+    @Test func logoutThatSkipsItsMarkerLeavesThePlainKey() async throws {
+        let plainRemovals = Lock(0)
+        try await withScriptedOwner { request, connection, peer in
+            if request.kind == .remove, request.key.elementsEqual(SessionKeys("id").plain) {
+                plainRemovals.withLock { $0 += 1 }
+                return false
+            }
+            guard [.get, .set, .remove].contains(request.kind) else { return false }
+            Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(10))
+            return true
+        } _: { peer, _, _ in
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            try await expectError(.peerUnreachable) { try await sessions.remove("id") }
+            #expect(plainRemovals.withLock { $0 } == 0)
         }
     }
 

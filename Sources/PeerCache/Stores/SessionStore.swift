@@ -54,7 +54,11 @@ public struct SessionStore: Sendable {
             let word = UInt64.random(in: .min ... .max)
             id += withUnsafeBytes(of: word) { $0.hexadecimalDigits }
         }
-        try await set(id, value, ttl: ttl)
+        let json = try StoredJSON.encode(value)
+        // The ID is new, so there is no earlier session to look up or to remove.
+        if !StoredJSON.expiresImmediately(ttl) {
+            try await withKeys(for: id) { keys in try await cache.set(keys.hashed, json, ttl: ttl) }
+        }
         return id
     }
 
@@ -198,9 +202,10 @@ public struct SessionStore: Sendable {
         }
     }
 
+    /// Removes only the hashed key, so that nothing has been removed if this throws.
     private func removeSessionBeforeMarker(_ keys: SessionKeys) async throws {
         do {
-            try await removeSession(keys)
+            try await cache.remove(keys.hashed)
         } catch let error as PeerCacheError where error.code == .indeterminate {
             // Continue with the marker. A repeated logout may not find the session any more, and would then store none.
         }

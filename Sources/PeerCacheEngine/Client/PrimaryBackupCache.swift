@@ -178,9 +178,8 @@ package final class PrimaryBackupCache: Consistency {
         guard case .unanswered(.timedOut) = response, let connection = cluster.directory.connection(to: owner) else { return response }
 
         // The elapsed time alone is not enough, because this task may have resumed late.
-        let now = ClusterClock.monotonicNow
-        let isOwnerResponsive = now - connection.lastReceivedAt < remaining
-        guard isOwnerResponsive, now - sentAt >= timeout.timeSpan else { return response }
+        let isOwnerResponsive = connection.confirmedSilence < remaining
+        guard isOwnerResponsive, ClusterClock.monotonicNow - sentAt >= timeout.timeSpan else { return response }
         let cause = SlowOwnerError()
         throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(cause).", underlying: cause)
     }

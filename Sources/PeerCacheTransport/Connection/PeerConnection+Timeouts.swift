@@ -1,5 +1,5 @@
 internal import DequeModule
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import PeerCacheProtocol
 
 /// Fails requests and closes the connection when the peer is unresponsive or slow.
@@ -38,6 +38,14 @@ extension PeerConnection {
             flush()
         }
         advanceClose()
+    }
+
+    /// How long the peer had been silent at the last sweep. It is zero unless a probe is unanswered, because an idle peer is silent too.
+    package var confirmedSilence: TimeSpan {
+        state.withLock { state in
+            guard state.unansweredFor > .zero else { return .zero }
+            return state.lastSweptAt - state.lastReceivedAt
+        }
     }
 
     private var unresponsiveTimeout: TimeSpan { TimeSpan(limits.unresponsiveTimeout) }
