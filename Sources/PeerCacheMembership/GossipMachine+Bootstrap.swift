@@ -32,7 +32,7 @@ extension GossipMachine {
         if let bootstrapStatus {
             return bootstrapStatus.isSearching
         }
-        guard stage == .joined, hasAddressesToTry else { return false }
+        guard stage == .joined, hasAddressesToTry || isWaitingForFirstContactToDial else { return false }
         return !knowsEstablishedMember
     }
 
@@ -50,9 +50,17 @@ extension GossipMachine {
     }
 
     private var hasAddressesToTry: Bool {
-        guard now < searchEndsAt else { return false }
-        guard hasDiscovered else { return true }
-        return seeds.values.contains { !$0.isKnown && !$0.isTried }
+        if !hasDiscovered, now - joinedAt < configuration.searchTimeout {
+            return true
+        }
+        return now < searchEndsAt && seeds.values.contains { !$0.isKnown && !$0.isTried }
+    }
+
+    /// Without a reliable discovery result, this peer can find its cluster only through its first contact. That peer may be new too, so it
+    /// needs time to finish its other dials.
+    private var isWaitingForFirstContactToDial: Bool {
+        guard let firstContactAt, now - firstContactAt < configuration.dialTimeout else { return false }
+        return discoveryRespondedAt == nil || isProbablyUnlisted
     }
 
     /// Whether discovery has responded but its result may still be stale.

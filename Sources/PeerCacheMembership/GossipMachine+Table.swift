@@ -24,10 +24,6 @@ extension GossipMachine {
 
     /// Stores another member's entry. All changes to such entries go through this method.
     mutating func put(_ member: Member, over old: Member?) {
-        // The first member may have been waiting for discovery too, so it needs time to finish its other dials.
-        if !hadContact, isWaitingForDiscovery {
-            searchEndsAt = max(searchEndsAt, now + configuration.dialTimeout)
-        }
         store(member, over: old)
         if let old {
             countDeparture(of: member, from: old.status)

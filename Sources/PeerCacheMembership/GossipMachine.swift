@@ -100,7 +100,7 @@ package struct GossipMachine: Sendable {
     var discoveryRespondedAt: Instant?
     /// When this peer began to look for its cluster.
     var joinedAt = Instant.zero
-    /// When this peer stops trying addresses. The time is extended if a wait for discovery brings a result or a first member.
+    /// When this peer stops trying addresses. The time is extended if a wait for discovery brings a result.
     var searchEndsAt = Instant.zero
     var firstContactAt: Instant?
     /// When this peer last dialled a process that may have the same origin tag.

@@ -92,11 +92,31 @@ import PeerCacheTestTraits
         #expect(!bench.machine.isSearching, "repeated results do not prolong the search")
     }
 
-    @Test func waitingPeerKeepsSearchingIfAnotherNewcomerDialsIt() throws {
+    /// The other member has placed this peer, whose slots are unavailable until the search ends.
+    @Test func searchEndsSoonAfterTheAddressesOfALatePartialResultAreTried() throws {
         let bench = try GossipBench()
+        var member = GossipBench.record(7)
+        member.started = bench.now.reading
+        _ = bench.handle(.discovered([], failed: true))
+        _ = bench.advance(by: .seconds(20))
+        for id in bench.handle(.discovered(seeds, failed: true)).dialIDs {
+            _ = bench.handle(.connection(id, .refused))
+        }
+        _ = bench.accept(member)
+        _ = bench.advance(by: .seconds(3), answering: [7])
+        #expect(!bench.machine.isSearching)
+    }
+
+    @Test(arguments: [false, true]) func waitingPeerKeepsSearchingIfAnotherNewcomerDialsIt(hasStaleResult: Bool) throws {
+        var configuration = GossipConfiguration()
+        configuration.expectsOwnAddressInDiscovery = true
+        let bench = try GossipBench(configuration: configuration)
         var newcomer = GossipBench.record(7)
         newcomer.started = bench.now.reading
-        _ = bench.handle(.discovered([], failed: true))
+        let effects = bench.handle(hasStaleResult ? .discovered(seeds, failed: false) : .discovered([], failed: true))
+        for id in effects.dialIDs {
+            _ = bench.handle(.connection(id, .refused))
+        }
         _ = bench.advance(by: .seconds(20))
         _ = bench.accept(newcomer)
         #expect(bench.machine.isSearching)
