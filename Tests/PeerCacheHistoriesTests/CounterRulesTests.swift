@@ -4,8 +4,8 @@ import PeerCacheTestTraits
 import Testing
 
 @Suite(.parallel) struct CounterRulesTests {
-    private func increment(_ span: ClosedRange<Int>, to count: Int) -> CounterRules.Increment {
-        CounterRules.Increment(call: HistoryFixture.call(.write, on: 0, span), result: count)
+    private func increment(_ span: ClosedRange<Int>, to count: Int, on instance: InstanceNumber = 0) -> CounterRules.Increment {
+        CounterRules.Increment(call: HistoryFixture.call(.write, on: instance, span), result: count)
     }
 
     private func failure(_ span: ClosedRange<Int>, _ code: PeerCacheError.Code) -> CounterRules.Increment {
@@ -41,5 +41,16 @@ import Testing
         history.episodes[0].victims = victims
         let increments = [increment(start...start + 1, to: 1), increment(30_000...30_001, to: 1)]
         #expect(CounterRules.violations(of: increments, in: history).isEmpty == isAllowed)
+    }
+
+    @Test(arguments: [17_000, 30_000]) func strandedIncrementDoesNotExcuseALossInTheMajority(start: Int) {
+        var history = HistoryFixture.history(fault: .partition)
+        history.episodes[0].victims = [0, 2]
+        let increments = [
+            increment(10_100...10_101, to: 1),
+            increment(16_000...16_001, to: 1, on: 1),
+            increment(start...start + 1, to: 1, on: 1),
+        ]
+        #expect(CounterRules.violations(of: increments, in: history).count == 1)
     }
 }

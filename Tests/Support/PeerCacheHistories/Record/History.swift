@@ -39,10 +39,19 @@ package struct History: Sendable {
     /// Whether two instances may have acknowledged a write between them before they noticed that they were cut off. The majority then
     /// takes over without the write (`FailureReference.md`).
     func mayBeStranded(_ write: Call) -> Bool {
-        faults.contains { fault in
-            guard fault.kind == .partition, !fault.isBrief, fault.victims.count > 1 else { return false }
-            guard fault.victims.contains(write.instance), write.outcome == .succeeded else { return false }
-            return fault.start <= write.end && write.start <= fault.start + CallRules.writeLeaseDuration
+        endOfStrandedWrites(like: write) != nil
+    }
+
+    /// If a write may be stranded, returns the time at which its pair stopped accepting writes.
+    func endOfStrandedWrites(like write: Call) -> SimulatedTime? {
+        guard write.outcome == .succeeded else { return nil }
+        for fault in faults where fault.kind == .partition && !fault.isBrief {
+            guard fault.victims.count > 1, fault.victims.contains(write.instance) else { continue }
+            let leaseEnd = fault.start + CallRules.writeLeaseDuration
+            if fault.start <= write.end, write.start <= leaseEnd {
+                return leaseEnd
+            }
         }
+        return nil
     }
 }
