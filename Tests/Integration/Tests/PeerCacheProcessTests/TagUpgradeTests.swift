@@ -27,6 +27,7 @@ struct TagUpgradeTests {
     func handoffKeepsValuesAndTheirTags(from revision: UpgradeCluster.Revision) async throws {
         try await UpgradeCluster.run([revision, revision, revision]) { cluster in
             let writer = cluster.members[0]
+            try await raiseWatermarks(through: writer)
             let keysWithFewTags = Self.keys.map { "\($0)-few" }
             for key in Self.keys {
                 #expect(await writer.execute("tag \(key) v 100") == ["ok"])
@@ -40,6 +41,14 @@ struct TagUpgradeTests {
             await remove("t6", by: writer)
             await cluster.expectAll(keysWithFewTags, ["miss"])
         }
+    }
+
+    /// Lets values expire, so that transfer batches carry watermarks. The released revision does not know those of strict caches.
+    private func raiseWatermarks(through writer: MemberProcess) async throws {
+        for number in 0..<50 {
+            #expect(await writer.execute("set short\(number) 1") == ["ok"])
+        }
+        try await Task.sleep(for: .seconds(5))
     }
 
     private func remove(_ tag: String, by member: MemberProcess) async {
