@@ -50,6 +50,9 @@ struct RegionValueSender: Sendable {
 
     /// Returns the value that `change` wrote, or `nil` if it does not fit in one frame or if the key's owner or value has changed.
     private func writtenValue() -> Content? {
+        // A peer that was cut off still considers itself the owner, although its successor may have a newer value.
+        let replicator = cache.owner.replicator
+        guard replicator.isServing(change.hash), replicator.lease.isHeld(since: change.stamp) else { return nil }
         guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey) else { return nil }
         guard found.stamp <= change.stamp, found.bytes.readableBytes <= WireLimits.chunkBytes else { return nil }
         return .value(found.bytes, ttl: found.ttl?.duration, isFill: false, tags: found.tags)

@@ -84,12 +84,17 @@ import PeerCacheTestTraits
         }
     }
 
-    private func withRegions(_ options: CacheOptions = CacheOptions(), _ body: (Regions) async throws -> Void) async throws {
+    private func withRegions(
+        _ options: CacheOptions = CacheOptions(),
+        isolationTimeout: Duration = .zero,
+        _ body: (Regions) async throws -> Void
+    ) async throws {
         let seeds = ["eu": Seeds(), "us": Seeds()]
         let rows = Rows()
         func configure(_ region: String) -> @Sendable (inout CachePeerConfiguration) -> Void {
             { configuration in
                 configuration.identity.region = region
+                configuration.isolationTimeout = isolationTimeout
                 configuration.otherRegions = seeds.filter { $0.key != region }.mapValues { .custom($0) }
             }
         }
@@ -323,6 +328,31 @@ import PeerCacheTestTraits
             try await regions.us.kill(regions.us.peers[0])
             try await ClusterClock.sleep(for: .seconds(5))
             try await regions.expect(regions.us, 0..<20, "written")
+        }
+    }
+
+    /// Once the isolation timeout has passed, the cut-off owner holds a lease again, as a separate cluster.
+    @Test(arguments: [Duration.seconds(15), .seconds(50)])
+    func cutOffOwnerDoesNotSendASupersededValue(outage: Duration) async throws {
+        try await withRegions(CacheOptions(acrossRegions: .values), isolationTimeout: .seconds(30)) { regions in
+            try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
+            // In a cluster of two, the peer with the lower ID keeps its lease.
+            let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
+            let successor = peers[0]
+            let owner = peers[1]
+            let descriptor = regions.cache(owner).untyped.descriptor
+            let key = try #require((0..<50).first { owner.cluster.routing.isOwned(descriptor.hash($0.keyBytes)) })
+            try await regions.setPartition([owner], from: regions.us)
+            try await regions.cache(owner).set(key, "old")
+            try owner.setLink(to: successor, isBlocked: true)
+            try await ClusterClock.sleep(for: outage)
+            try await regions.cache(successor).set(key, "new")
+            try await ClusterClock.sleep(for: .seconds(1))
+
+            try await regions.setPartition([owner], from: nil)
+            try await eventually("the owner has sent its invalidation") { owner.regions?.links.first?.status.waiting == 0 }
+            try await ClusterClock.sleep(for: .seconds(2))
+            #expect(try await regions.caches(regions.us)[0].getIfPresent(key) != "old")
         }
     }
 

@@ -16,6 +16,7 @@ package final class LeaseKeeper: Sendable {
     /// The time at which writes must stop.
     private let writableUntil = Atomic<MonotonicTime>(.zero)
     private let publishedGeneration = Atomic<UInt64>(0)
+    private let generationStart = Lock(Stamp.zero)
 
     private static let renewalsPerWriteDuration = 4
 
@@ -40,6 +41,11 @@ package final class LeaseKeeper: Sendable {
 
     /// Changes whenever the lease lapses.
     var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
+
+    /// Whether the lease has been held without a lapse since this peer created `stamp`.
+    package func isHeld(since stamp: Stamp) -> Bool {
+        isHeld && generationStart.withLock { $0 < stamp }
+    }
 
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var isOutOfContact: Bool { !isHeld && state.withLock { $0.lease.isCutOff } }
@@ -111,6 +117,10 @@ package final class LeaseKeeper: Sendable {
         // The limits are compared with the coarse clock, which counts whole milliseconds.
         func published(_ limit: MonotonicTime) -> MonotonicTime {
             state.isPermanent ? .distantFuture : limit.roundedDownToMilliseconds
+        }
+        if state.lease.generation != generation {
+            let stamp = cluster.makeStamp(above: .zero)
+            generationStart.withLock { $0 = stamp }
         }
         validUntil.store(published(state.lease.validUntil), ordering: .releasing)
         writableUntil.store(published(state.lease.writableUntil), ordering: .releasing)
