@@ -42,7 +42,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
     let thinkTimeMax: Duration
 
     private static let regionEpisodes: [Episode.Kind] = [
-        .deploy, .kill, .killAfterReset, .machineLoss, .pause, .flakyConnections, .regionOutage,
+        .deploy, .scaling, .kill, .killAfterReset, .machineLoss, .pause, .throttling, .slowNetwork, .congestion, .flakyConnections,
+        .brokenLink, .partition, .firewall, .regionOutage,
     ]
     /// With three instances, these faults move the victim's keys to their replicas without transferring any data.
     private static let failoverEpisodes: [Episode.Kind] = [.machineLoss, .pause, .partition, .firewall]
