@@ -4,8 +4,8 @@ package import PeerCacheEngine
 ///
 /// A `ByteCache` shares its entries with the typed caches of the same name on all peers. It sees keys and values in encoded form, such as
 /// UTF-8 or JSON. If this process later registers a typed cache with that name, the typed cache's options and loader apply. If the cache
-/// uses source versions (`ValueCodec.versioned(by:)`), operations throw `.incompatibleCache`, because each stored value is prefixed with
-/// its version.
+/// uses source versions (`ValueCodec.versioned(by:)`), operations on a key throw `.incompatibleCache`, because each stored value is
+/// prefixed with its version.
 ///
 /// Operations throw the same errors as those of ``Cache``.
 package struct ByteCache: Sendable {

@@ -172,7 +172,8 @@ public struct SessionStore: Sendable {
             do {
                 try await Deadline.limit(to: markerDeadline) { try await storeMarker(keys, ttl: lifetime) }
             } catch {
-                // Do not delay the logout any further. It is repeated below, because `writeBack` can undo it until the marker is stored.
+                // Remove the hashed key without further delay. `writeBack` can restore it until the marker is stored, so the removal is
+                // repeated below, together with that of the plain key.
                 try await removeSessionBeforeMarker(keys)
                 await retryMarker(keys, ttl: lifetime)
             }

@@ -27,7 +27,7 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let takeover = RequestFlags(rawValue: 1 << 3)
     /// In a `fromReplica` read, asks for the key's entry, or for the latest known stamp if there is no entry. It shares the bit of
     /// ``takeover``.
-    package static let fetch = RequestFlags(rawValue: 1 << 3)
+    package static let fetch = takeover
     /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
     package static let wantsValue = RequestFlags(rawValue: 1 << 4)
     /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
@@ -64,7 +64,6 @@ package struct RequestFlags: OptionSet, Sendable {
     /// All flags that this version knows.
     package static let all: RequestFlags = [
         .fromReplica, .tombstone, .fill, .takeover, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerCanLoad,
-        .unstored,
-        .failed, .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
+        .unstored, .failed, .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
     ]
 }
