@@ -1,6 +1,7 @@
 /// Removes many of a cache's values at once, by their tags or by their age (`protocol.md, "Tags"`). It leaves derived values alone.
 package final class BulkRemover: Sendable {
     private let cluster: Cluster
+    private let lease: LeaseKeeper
     private let cache: CacheDescriptor
     private let store: ByteStore
     private let near: NearStore
@@ -11,6 +12,7 @@ package final class BulkRemover: Sendable {
 
     init(
         cluster: Cluster,
+        lease: LeaseKeeper,
         cache: CacheDescriptor,
         store: ByteStore,
         near: NearStore,
@@ -20,6 +22,7 @@ package final class BulkRemover: Sendable {
         backingStore: (any BackingStore)?
     ) {
         self.cluster = cluster
+        self.lease = lease
         self.cache = cache
         self.store = store
         self.near = near
@@ -61,7 +64,7 @@ package final class BulkRemover: Sendable {
 
     /// Removes tags on all members of this peer's cluster, and returns the stamp of the removal.
     func removeTags(_ tags: [HashedTag], until deadline: MonotonicTime) async throws -> Stamp {
-        let removal = ClusterRemoval(cluster: cluster, cache: cache, deadline: deadline) { [self] attempt in
+        let removal = ClusterRemoval(cluster: cluster, lease: lease, cache: cache, deadline: deadline) { [self] attempt in
             let records = attempt.records(for: tags[...])
             removeLocally(records)
             tagForwarder.forward(records, of: cache, except: attempt.recipients(caller: cluster.me))
@@ -79,7 +82,7 @@ package final class BulkRemover: Sendable {
         inRegion region: Cluster,
         until deadline: MonotonicTime
     ) async throws -> Stamp {
-        let removal = ClusterRemoval(cluster: region, cache: cache, deadline: deadline) { _ in
+        let removal = ClusterRemoval(cluster: region, lease: nil, cache: cache, deadline: deadline) { _ in
             // This peer is only an observer of that cluster, so it has nothing to remove.
         } send: { attempt, member in
             let scope = RemovalScope(placement: attempt.placement, isFromRegion: true)

@@ -23,6 +23,8 @@ struct ClusterRemoval: Sendable {
 
     /// The cluster to remove from. It is either the cache's own cluster or the cluster of another region.
     let cluster: Cluster
+    /// This peer's lease, or nil if the cluster is that of another region.
+    let lease: LeaseKeeper?
     let cache: CacheDescriptor
     /// The deadline for all rounds.
     let deadline: MonotonicTime
@@ -31,7 +33,7 @@ struct ClusterRemoval: Sendable {
     let send: @Sendable (Attempt, MemberRecord) async -> Bool
 
     /// Runs the removal and returns its stamp.
-    /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
+    /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline, or if this peer is in a minority.
     func run() async throws -> Stamp {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty {
             throw KeyRouter(cluster: cluster).noOwnerError
@@ -50,6 +52,11 @@ struct ClusterRemoval: Sendable {
                 rounds.acknowledge(by: member)
             }
             switch rounds.end(placement: cluster.routing.digest, makeStamp: { cluster.makeStamp(above: .zero) }) {
+            case .done where mayOmitMajority(attempt):
+                throw EngineError(
+                    .indeterminate,
+                    "Cache \"\(cache.name)\": the removal is not confirmed, because this peer cannot reach a majority. Retry the call."
+                )
             case .done:
                 return rounds.stamp
             case .restamped:
@@ -76,7 +83,12 @@ struct ClusterRemoval: Sendable {
         let timeLeft = deadline - now
         let attempt = makeAttempt(stamp: .zero, deadline: now + timeLeft / 2)
         let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
-        return responders.count == attempt.members.count
+        return responders.count == attempt.members.count && !mayOmitMajority(attempt)
+    }
+
+    /// A minority declares the other members dead, and so does not ask them. Their values may have higher stamps than the removal.
+    private func mayOmitMajority(_ attempt: Attempt) -> Bool {
+        lease?.mayOmitMajority(attempt.members) ?? false
     }
 
     private func makeAttempt(stamp: Stamp, deadline: MonotonicTime) -> Attempt {

@@ -193,7 +193,8 @@ package final class Invalidator: Sendable {
     /// Clears the cache on all members, and then notifies the other regions.
     /// - Parameter deadline: The default is one request timeout from now.
     package func removeAll(until deadline: MonotonicTime? = nil) async throws {
-        let removal = ClusterRemoval(cluster: cluster, cache: cache, deadline: deadline ?? cluster.removalDeadline) { attempt in
+        let deadline = deadline ?? cluster.removalDeadline
+        let removal = ClusterRemoval(cluster: cluster, lease: replicator.lease, cache: cache, deadline: deadline) { attempt in
             self.bulkRemover.clearLocally(upTo: attempt.stamp)
             await self.bulkRemover.clearBackingStore(upTo: attempt.stamp)
         } send: { attempt, member in

@@ -66,6 +66,13 @@ package final class LeaseKeeper: Sendable {
         return idleTime > TimeSpan(duration) / 2
     }
 
+    /// Whether this peer is out of contact with the majority, and `members` lacks a voter. That voter may be serving with the majority.
+    func mayOmitMajority(_ members: [MemberRecord]) -> Bool {
+        guard !cluster.isObserver, isOutOfContact else { return false }
+        let voters = state.withLock { $0.lease.voters }
+        return !Set(voters).isSubset(of: members.map(\.id))
+    }
+
     /// Makes the lease permanent, for a peer that runs without a network.
     package func holdForever() {
         state.withLock { state in

@@ -65,6 +65,7 @@ struct LocalLayer {
 
         bulkRemover = BulkRemover(
             cluster: cluster,
+            lease: services.replicator.lease,
             cache: descriptor,
             store: services.store,
             near: services.coherence.near,
