@@ -28,8 +28,8 @@ extension Cache {
     /// Values, near-cache entries and loads without the tag are not affected. The call sends two requests to each member, however many
     /// values have the tag.
     ///
-    /// - Throws: `.indeterminate` if a member does not acknowledge the removal within the request timeout. Retry in that case. The other
-    ///   errors are those of ``set(_:_:ttl:)``.
+    /// - Throws: `.indeterminate` if a member does not acknowledge the removal within the request timeout, or if this peer cannot reach a
+    ///   majority. Retry in that case. The other errors are those of ``set(_:_:ttl:)``.
     public func removeAll(tagged tag: String) async throws {
         try await removeAll(taggedAnyOf: [tag])
     }

@@ -170,7 +170,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// Empties the cache on all peers. Every entry that predates this call becomes a miss, and no running load stores its value. The call
     /// takes O(members) requests, and memory is freed gradually.
     ///
-    /// - Throws: The errors of ``set(_:_:ttl:)``. Retry after `.indeterminate`, which means that a request to a member timed out.
+    /// - Throws: The errors of ``set(_:_:ttl:)``. Retry after `.indeterminate`, which means that a request to a member timed out, or
+    ///   that this peer cannot reach a majority.
     public func removeAll() async throws {
         let deadline = untyped.cluster.removalDeadline
         do {

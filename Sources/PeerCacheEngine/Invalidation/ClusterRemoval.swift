@@ -52,10 +52,10 @@ struct ClusterRemoval: Sendable {
                 rounds.acknowledge(by: member)
             }
             switch rounds.end(placement: cluster.routing.digest, makeStamp: { cluster.makeStamp(above: .zero) }) {
-            case .done where mayOmitMajority(attempt):
+            case .done where mayOmitMajority(attempt), .restamped where mayOmitMajority(attempt):
                 throw EngineError(
                     .indeterminate,
-                    "Cache \"\(cache.name)\": the removal is not confirmed, because this peer cannot reach a majority. Retry the call."
+                    "Cache \"\(cache.name)\": the removal is not confirmed, because this peer cannot reach a majority. Retry later."
                 )
             case .done:
                 return rounds.stamp
@@ -82,8 +82,9 @@ struct ClusterRemoval: Sendable {
         let now = ClusterClock.monotonicNow
         let timeLeft = deadline - now
         let attempt = makeAttempt(stamp: .zero, deadline: now + timeLeft / 2)
+        let asksMajority = !mayOmitMajority(attempt)
         let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
-        return responders.count == attempt.members.count && !mayOmitMajority(attempt)
+        return asksMajority && responders.count == attempt.members.count
     }
 
     /// A minority declares the other members dead, and so does not ask them. Their values may have higher stamps than the removal.

@@ -59,6 +59,8 @@ package final class RemovalRetrier: Sendable {
             case .tags:
                 try await removeTags(of: cache)
             case .cache:
+                // Each attempt also clears the tier, which the majority may be using.
+                guard !lease.mayOmitMajority(cluster.routing.view?.placed ?? []) else { return false }
                 try await cache.invalidator.removeAll()
             }
             return true

@@ -50,6 +50,16 @@ import Testing
         }
     }
 
+    @Test func minorityDoesNotRepeatAQueuedClear() async throws {
+        try await withMinority { cluster, caches in
+            let store = cluster.peers[2].engine.store
+            await caches[2].invalidateAll()
+            let watermark = store.clearWatermark(caches[2].untyped.index)
+            try await ClusterClock.sleep(for: .seconds(1))
+            #expect(store.clearWatermark(caches[2].untyped.index) == watermark)
+        }
+    }
+
     @Test func onlyTheMajorityConfirmsRemoveAll() async throws {
         try await withMinority { _, caches in
             try await expectError(.indeterminate) { try await caches[2].removeAll() }
