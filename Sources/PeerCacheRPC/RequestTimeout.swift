@@ -7,7 +7,7 @@ package struct RequestTimeout: Sendable {
     package let timeSpan: TimeSpan
     /// The deadline of the call.
     package private(set) var deadline = MonotonicTime.distantFuture
-    /// The time at which the request fails early if nothing at all has arrived from the other peer.
+    /// The time at which the request fails early if no response at all has arrived from the other peer.
     package var silenceDeadline: MonotonicTime?
 
     package init(_ duration: Duration) {
@@ -25,7 +25,7 @@ package struct RequestTimeout: Sendable {
         min(timeSpan, max(deadline - now, Self.minimum))
     }
 
-    /// Returns how long to wait if nothing at all arrives from the other peer.
+    /// Returns how long to wait if no response at all arrives from the other peer.
     func silenceLimit(at now: MonotonicTime) -> TimeSpan? {
         guard let silenceDeadline else { return nil }
         return max(silenceDeadline - now, Self.minimum)

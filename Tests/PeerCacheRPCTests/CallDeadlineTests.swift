@@ -259,6 +259,38 @@ import PeerCacheTestTraits
         }
     }
 
+    /// If only one direction of a connection stalls, the owner's gossip still arrives, although it receives no requests.
+    @Test func readGivesUpOnAnOwnerThatSendsButDoesNotAnswer() async throws {
+        try await withScriptedOwner { _, _, _ in
+            true
+        } _: { peer, cache, owner in
+            stopLeaseRenewals(of: peer)
+            let connection = try #require(owner.connection(to: peer.cluster.me))
+            let sentCount = Lock(0)
+            let sender = Task {
+                while true {
+                    connection.post(Message(.readClock))
+                    sentCount.withLock { $0 += 1 }
+                    try await ClusterClock.sleep(for: .milliseconds(100))
+                }
+            }
+            defer { sender.cancel() }
+            try await expectError(.peerUnreachable) { _ = try await cache.get(1) }
+            #expect(sentCount.withLock { $0 } <= 15, "ten messages are sent before the deadline, and a few while it is noticed")
+
+            // The owner is alive and may have acknowledged a logout, so a session must not come from a replica.
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            let error = try await expectError(.peerUnreachable) { _ = try await sessions.entry("id") }
+            #expect(error?.underlying is SlowOwnerError)
+        }
+    }
+
+    /// The scripted owner always answers renewals. In a large cluster, most connections carry none.
+    private func stopLeaseRenewals(of peer: CachePeer) {
+        peer.engine.replicator.lease.startOver(as: peer.cluster.me)
+        peer.engine.replicator.lease.holdForever()
+    }
+
     // MARK: Sessions
 
     enum SessionCall: CaseIterable {
@@ -347,9 +379,7 @@ import PeerCacheTestTraits
             request.kind == .get
         } _: { peer, _, _ in
             let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
-            // Stop the lease's renewals, which would keep the connection busy. In a large cluster, most connections carry none.
-            peer.engine.replicator.lease.startOver(as: peer.cluster.me)
-            peer.engine.replicator.lease.holdForever()
+            stopLeaseRenewals(of: peer)
             for _ in 0..<10 {
                 let read = Task(executorPreference: caller) {
                     try await Deadline.limit(to: ClusterClock.monotonicNow) { try await sessions.entry("id") }

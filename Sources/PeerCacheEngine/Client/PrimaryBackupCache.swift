@@ -177,9 +177,13 @@ package final class PrimaryBackupCache: Consistency {
         let response = await cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true)
         guard case .unanswered(.timedOut) = response, let connection = cluster.directory.connection(to: owner) else { return response }
 
-        // The elapsed time alone is not enough, because this task may have resumed late.
-        let isOwnerResponsive = connection.confirmedSilence < remaining
-        guard isOwnerResponsive, ClusterClock.monotonicNow - sentAt >= timeout.timeSpan else { return response }
+        // An owner that still sends anything may have acknowledged a logout that its replicas lack. One that has just stalled sends its
+        // last frames after its last answer, so check again when the timeout ends.
+        let timeLeft = sentAt + timeout.timeSpan - ClusterClock.monotonicNow
+        if timeLeft > .zero, !connection.isSilent(for: remaining) {
+            try await ClusterClock.sleep(for: timeLeft.duration)
+        }
+        guard !connection.isSilent(for: remaining) else { return response }
         let cause = SlowOwnerError()
         throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(cause).", underlying: cause)
     }

@@ -36,7 +36,7 @@ extension PeerConnection {
     ///     abandoned values total more than ``ConnectionLimits/largeBytesMax``, the oldest fail with `overloaded`.
     ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive. Set this if another peer can serve
     ///     the request. If this is `false`, the request waits for ``ConnectionLimits/unresponsiveTimeout`` before it fails.
-    ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this long.
+    ///   - silenceLimit: Fails the call early with `timedOut` if the peer answers no request or probe for this long.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
         now: MonotonicTime = ClusterClock.monotonicNow,
@@ -220,6 +220,7 @@ extension PeerConnection {
     private func takeAnsweredCall(_ id: UInt64) -> PendingCall? {
         state.withLock { state in
             state.responsesRead += 1
+            state.recordAnswer()
             return state.table.take(id)
         }
     }

@@ -35,6 +35,8 @@ extension PeerConnection {
         /// Whether this side closed the connection because the peer was not reading.
         var hasTimedOut = false
         var lastReceivedAt: MonotonicTime
+        /// When the peer last showed that it receives this side's frames.
+        var lastAnsweredAt = ClusterClock.monotonicNow
         /// When the event loop last checked for timeouts.
         var lastSweptAt = ClusterClock.monotonicNow
         var lastProbeAt = MonotonicTime.distantPast
@@ -52,8 +54,8 @@ extension PeerConnection {
 
         /// The unanswered liveness probe, if there is one.
         var silence: SilenceLimit.Silence? {
-            guard lastProbeAt > lastReceivedAt else { return nil }
-            return SilenceLimit.Silence(lastReceived: lastReceivedAt, probedAt: lastProbeAt)
+            guard lastProbeAt > lastAnsweredAt else { return nil }
+            return SilenceLimit.Silence(lastAnswered: lastAnsweredAt, probedAt: lastProbeAt)
         }
 
         var acceptsRequests: Bool { !isClosed && closeState.deadline == nil }
@@ -62,6 +64,13 @@ extension PeerConnection {
         var isIdle: Bool {
             guard table.count == 0 else { return false }
             return frames.isEmpty && gossip.isEmpty && budget.isEmpty
+        }
+
+        /// Records a frame that shows that both directions work. That is a response, or the progress of a large value, whose chunks stop
+        /// unless they are acknowledged.
+        mutating func recordAnswer() {
+            lastAnsweredAt = lastReceivedAt
+            unansweredFor = .zero
         }
 
         /// Marks a flush as scheduled. If this returns `true`, the caller must call `scheduleFlush()` after it has released the lock.

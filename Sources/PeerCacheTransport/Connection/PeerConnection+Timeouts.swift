@@ -40,11 +40,13 @@ extension PeerConnection {
         advanceClose()
     }
 
-    /// How long the peer had been silent at the last sweep. It is zero unless a probe is unanswered, because an idle peer is silent too.
-    package var confirmedSilence: TimeSpan {
-        state.withLock { state in
-            guard state.unansweredFor > .zero else { return .zero }
-            return state.lastSweptAt - state.lastReceivedAt
+    /// Whether the peer is unresponsive, or has sent no frame at all for `span`. An idle peer sends none either, so a probe must also be
+    /// unanswered.
+    package func isSilent(for span: TimeSpan) -> Bool {
+        let now = ClusterClock.monotonicNow
+        return state.withLock { state in
+            guard state.unansweredFor > .zero else { return false }
+            return state.isUnresponsive || now - state.lastReceivedAt >= span
         }
     }
 
@@ -94,11 +96,11 @@ extension PeerConnection {
         if state.lastReceivedAt < idleCutoff {
             return true
         }
-        return state.table.needsProbe(lastReceived: state.lastReceivedAt, now: now)
+        return state.table.needsProbe(lastAnswered: state.lastAnsweredAt, now: now)
     }
 
     /// Queues a cheap `readClock` request to check that a silent peer is alive. We cannot rely on gossip for this, because most connections
-    /// in a large cluster rarely carry gossip. The response needs no handling, because any inbound frame counts as a sign of life.
+    /// in a large cluster rarely carry gossip. The response needs no handling, because any response counts as an answer.
     private func queueLivenessProbe(_ state: inout State, now: MonotonicTime) {
         state.lastProbeAt = now
         var probe = WireRequest(kind: .readClock, cache: .empty)

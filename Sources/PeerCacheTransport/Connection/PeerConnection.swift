@@ -162,7 +162,6 @@ package final class PeerConnection: Sendable {
         state.withLock { state in
             state.lastReceivedAt = now
             state.isUnresponsive = false
-            state.unansweredFor = .zero
             state.isReading = true
             state.responsesRead = 0
             state.isFlushScheduled = true
@@ -179,13 +178,19 @@ package final class PeerConnection: Sendable {
 
     /// Acknowledges a received chunk with the next write. Must be called on the event loop.
     func acknowledgeChunk() {
-        state.withLock { $0.chunksToAcknowledge &+= 1 }
+        state.withLock { state in
+            state.chunksToAcknowledge &+= 1
+            state.recordAnswer()
+        }
     }
 
     /// Must be called on the event loop.
     func chunksAcknowledged(_ count: Int) {
         let now = ClusterClock.monotonicNow
-        state.withLock { $0.window.acknowledged(count, at: now) }
+        state.withLock { state in
+            state.window.acknowledged(count, at: now)
+            state.recordAnswer()
+        }
     }
 
     /// The maximum number of unhandled gossip messages from one peer. Further messages are dropped, because gossip tolerates loss.

@@ -109,8 +109,8 @@ package struct RequestTable<Waiter> {
     }
 
     /// Whether a probe is needed because the peer has been silent for a quarter of some request's ``SilenceLimit``. O(table).
-    package func needsProbe(lastReceived: MonotonicTime, now: MonotonicTime) -> Bool {
-        count > 0 && entries.contains { $0.silenceLimit?.needsProbe(lastReceived: lastReceived, now: now) == true }
+    package func needsProbe(lastAnswered: MonotonicTime, now: MonotonicTime) -> Bool {
+        count > 0 && entries.contains { $0.silenceLimit?.needsProbe(lastAnswered: lastAnswered, now: now) == true }
     }
 
     /// Removes and returns all waiters when the connection closes.

@@ -89,14 +89,14 @@ private final class Bench<Waiter> {
             silenceLimit: SilenceLimit(.nanoseconds(40), from: MonotonicTime(nanoseconds: 100))
         )
         _ = table.insert("unlimited", sentAt: MonotonicTime(nanoseconds: 100), deadline: .distantFuture)
-        let needsProbe = table.needsProbe(lastReceived: .zero, now: MonotonicTime(nanoseconds: 200))
+        let needsProbe = table.needsProbe(lastAnswered: .zero, now: MonotonicTime(nanoseconds: 200))
         let withoutProbe = table.takeExpired(now: MonotonicTime(nanoseconds: 200), sentBefore: .distantPast)
         let withProbe = table.takeExpired(
             now: MonotonicTime(nanoseconds: 200),
             sentBefore: .distantPast,
-            silence: .init(lastReceived: .zero, probedAt: MonotonicTime(nanoseconds: 110))
+            silence: .init(lastAnswered: .zero, probedAt: MonotonicTime(nanoseconds: 110))
         )
-        let stillNeedsProbe = table.needsProbe(lastReceived: .zero, now: MonotonicTime(nanoseconds: 200))
+        let stillNeedsProbe = table.needsProbe(lastAnswered: .zero, now: MonotonicTime(nanoseconds: 200))
         #expect(needsProbe)
         #expect(!stillNeedsProbe)
         #expect(withoutProbe.isEmpty)

@@ -9,7 +9,7 @@ import PeerCacheTestTraits
     private func expiry(receivedAt: Int64, probed: Int64) -> Int64? {
         (100...1_000).first {
             limit.isExceeded(
-                by: .init(lastReceived: MonotonicTime(nanoseconds: receivedAt), probedAt: MonotonicTime(nanoseconds: probed)),
+                by: .init(lastAnswered: MonotonicTime(nanoseconds: receivedAt), probedAt: MonotonicTime(nanoseconds: probed)),
                 now: MonotonicTime(nanoseconds: $0)
             )
         }
@@ -17,13 +17,13 @@ import PeerCacheTestTraits
 
     @Test func probeIsDueAfterAQuarterOfTheLimit() {
         #expect(
-            [MonotonicTime(nanoseconds: 109), MonotonicTime(nanoseconds: 110)].map { limit.needsProbe(lastReceived: .zero, now: $0) } == [
+            [MonotonicTime(nanoseconds: 109), MonotonicTime(nanoseconds: 110)].map { limit.needsProbe(lastAnswered: .zero, now: $0) } == [
                 false, true,
             ]
         )
         #expect(
             [MonotonicTime(nanoseconds: 139), MonotonicTime(nanoseconds: 140)].map {
-                limit.needsProbe(lastReceived: MonotonicTime(nanoseconds: 130), now: $0)
+                limit.needsProbe(lastAnswered: MonotonicTime(nanoseconds: 130), now: $0)
             } == [false, true]
         )
     }
