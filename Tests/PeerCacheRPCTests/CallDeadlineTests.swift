@@ -342,6 +342,19 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func sessionReadAfterTheDeadlineGetsOnlyTheMinimumTimeout() async throws {
+        let lastTimeout = Lock<TimeSpan?>(nil)
+        try await withScriptedOwner { request, _, _ in
+            guard request.kind == .get else { return false }
+            lastTimeout.withLock { $0 = request.timeout }
+            return true
+        } _: { peer, _, _ in
+            let sessions = SessionStore(peer, name: "logins", options: .sessions(ttl: .hours(1)))
+            try await expectError(.peerUnreachable) { _ = try await sessions.entry("id") }
+            #expect(lastTimeout.withLock { $0 } == .milliseconds(250))
+        }
+    }
+
     @Test func sessionIDDoesNotCountAsUnusedBecauseItsOwnerIsSlow() async throws {
         try await withScriptedOwner { request, _, _ in
             request.kind == .get

@@ -2,7 +2,7 @@
 /// (`protocol.md, "Primary-backup caches"`). The ``KeyRouter`` finds the owner. If that is this peer, the ``KeyOwner`` is called directly.
 package final class PrimaryBackupCache: Consistency {
     /// How long after a read's deadline the connection may need to find that the owner is unresponsive.
-    private static let silenceDetectionTime = Duration.milliseconds(250)
+    private static let silenceDetectionTime = TimeSpan.milliseconds(250)
 
     let cluster: Cluster
     let cache: CacheDescriptor
@@ -171,7 +171,8 @@ package final class PrimaryBackupCache: Consistency {
     private func send(_ message: Message, to owner: PeerID, endingAt deadline: Deadline) async throws -> Response {
         let sentAt = ClusterClock.monotonicNow
         let remaining = max(deadline.time - sentAt, RequestTimeout.minimum)
-        var timeout = RequestTimeout(remaining.duration + Self.silenceDetectionTime)
+        let endsAt = max(deadline.time + Self.silenceDetectionTime, sentAt + RequestTimeout.minimum)
+        var timeout = RequestTimeout((endsAt - sentAt).duration)
         timeout.silenceDeadline = deadline.time
 
         let response = await cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true)
@@ -179,7 +180,7 @@ package final class PrimaryBackupCache: Consistency {
 
         // An owner that still sends anything may have acknowledged a logout that its replicas lack. One that has just stalled sends its
         // last frames after its last answer, so check again when the timeout ends.
-        let timeLeft = sentAt + timeout.timeSpan - ClusterClock.monotonicNow
+        let timeLeft = endsAt - ClusterClock.monotonicNow
         if timeLeft > .zero, !connection.isSilent(for: remaining) {
             try await ClusterClock.sleep(for: timeLeft.duration)
         }
