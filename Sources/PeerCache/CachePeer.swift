@@ -167,7 +167,10 @@ public final class CachePeer: Service, Sendable {
             requestHandler: handler,
             onEvent: { event, view in
                 switch event {
+                case .returned:
+                    cluster.health.recordReturn()
                 case .selfRefuted:
+                    cluster.health.recordReturn()
                     refutationSignal.yield()
                 case .duplicateIdentity:
                     duplicateSignal.yield()

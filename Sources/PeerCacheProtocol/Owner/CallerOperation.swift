@@ -48,7 +48,7 @@ package struct CallerOperation: Sendable {
     package enum Outlook: Hashable, Sendable {
         /// No member is known to be sick, so a refusal is probably due to an ordinary handoff.
         case normal
-        /// Another member is not answering, and the owner may be waiting for it.
+        /// A member is not answering or has just returned, and the owner may be waiting for it.
         case otherMemberAvoided
         case ownerAvoided
         /// This peer or the key's owner has lost contact with the majority, so the call will not be served soon.
