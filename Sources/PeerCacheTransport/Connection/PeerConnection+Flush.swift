@@ -69,6 +69,9 @@ extension PeerConnection {
             if round.mayGrantReservations {
                 grantReservations()
             }
+            if round.checksChannel, !hasBufferedBytes {
+                state.withLock { $0.mayHaveBufferedBytes = false }
+            }
             if !round.hasMore {
                 return
             }
@@ -81,6 +84,8 @@ extension PeerConnection {
         var block: NumberedFrames?
         /// Whether a large value has released memory that other senders are waiting for.
         var mayGrantReservations = false
+        /// Whether to ask the channel, after the write, if direct writes may resume.
+        var checksChannel = false
         var hasMore = false
     }
 
@@ -110,9 +115,8 @@ extension PeerConnection {
         // Any write may leave bytes in the channel. Ask the channel only if the answer could allow direct writes again.
         if round.urgent != nil || round.block != nil {
             state.mayHaveBufferedBytes = true
-        } else if state.mayHaveBufferedBytes, hasFewCalls(state) {
-            state.mayHaveBufferedBytes = hasBufferedBytes
         }
+        round.checksChannel = state.mayHaveBufferedBytes && state.directSocket != nil && hasFewCalls(state)
         return round
     }
 

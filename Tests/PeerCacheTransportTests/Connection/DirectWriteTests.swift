@@ -32,8 +32,8 @@ import Testing
         #expect(answer.all.first?.status == .ok)
     }
 
-    /// If gossip was sent after the last response, the next call goes through the event loop. The test therefore makes several attempts.
-    @Test func singleCallBypassesEventLoop() async throws {
+    /// If gossip is waiting to be sent, the next call goes through the event loop. The test therefore makes several attempts.
+    @Test(arguments: [false, true]) func singleCallBypassesEventLoop(afterResponding: Bool) async throws {
         try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 1))
             let box = UncheckedBox(peer)
@@ -42,6 +42,9 @@ import Testing
             while hasWaited, attempts < 20 {
                 attempts += 1
                 try await call(connection, bytes: 1, answeredBy: box)
+                if afterResponding {
+                    connection.respond(WireResponse(id: 1, status: .ok))
+                }
                 hasWaited = try await RawPeer.blocking { Self.waits(connection, box.value) }
             }
             #expect(!hasWaited)
