@@ -14,10 +14,10 @@ struct Bench: AsyncParsableCommand {
             CopiesCommand.self, EncryptionCommand.self, SizeCommand.self, MemoryCommand.self, FootprintCommand.self, ExpiryCommand.self,
             HitRatioCommand.self, GossipCommand.self, DependenciesCommand.self,
             MembersCommand.self, EverywhereCommand.self, DeployCommand.self, ScrapeCommand.self, ResultsCommand.self,
-            LimitsCommand.self, ChannelsCommand.self,
+            LimitsCommand.self, ChannelsCommand.self, OwnedCommand.self, HandoffCommand.self,
             // The remaining subcommands run as child processes of the benchmarks above.
             MemoryPartCommand.self, RpcPeerCommand.self, MemberCommand.self, EverywhereMemberCommand.self, DeployPeerCommand.self,
-            ChannelMemberCommand.self, ShopInstanceCommand.self,
+            ChannelMemberCommand.self, ShopInstanceCommand.self, HandoffPeerCommand.self,
         ]
     )
 

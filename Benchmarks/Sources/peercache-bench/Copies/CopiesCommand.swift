@@ -7,6 +7,8 @@ struct CopiesVariant {
     var copies: Int
     var ackedBy: Int
 
+    var name: String { "\(copies).\(ackedBy)" }
+
     static let all = [(1, 1), (2, 1), (2, 2), (3, 1), (3, 2)].map { CopiesVariant(copies: $0.0, ackedBy: $0.1) }
 
     func cache(of peer: BenchPeer) -> Cache<String, ByteBuffer> {
@@ -27,8 +29,8 @@ struct CopiesCommand: AsyncParsableCommand {
         discussion: """
             Runs three processes on loopback. In copies.C.A, the cache has C copies, and a set returns once A replicas have stored it. \
             2.2 is a strict cache, like any cache whose readFrom plus ackedBy exceeds its copies. The others are primary-backup caches. \
-            The baseline is Redis SET without a replica. With two acknowledgements, SET followed by WAIT 1 with one replica is measured \
-            too.
+            The baseline is Redis SET without a replica. With two acknowledgements, SET followed by WAIT 1 is measured too, on a primary \
+            with C - 1 replicas.
             """
     )
 
@@ -36,6 +38,7 @@ struct CopiesCommand: AsyncParsableCommand {
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
     @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
     @Option(help: "Concurrent callers, separated by commas.") var callers = "50"
+    @Option(help: "Variants as COPIES.ACKNOWLEDGEMENTS, separated by commas.") var variants = "1.1,2.1,2.2,3.1,3.2"
     @Option(help: "Value size in bytes.") var valueBytes = 100
     @Option(help: "Keys.") var keys = 10_000
     @Flag(help: "Skip the comparison with Redis.") var noPeers = false
@@ -45,14 +48,26 @@ struct CopiesCommand: AsyncParsableCommand {
             throw ValidationError("--rounds, --seconds and --keys must be positive, and --value-bytes must not be negative")
         }
         _ = try positiveNumbers(callers, "--callers")
+        _ = try chosenVariants()
+    }
+
+    private func chosenVariants() throws -> [CopiesVariant] {
+        try list(variants, "--variants") { name in CopiesVariant.all.first { $0.name == name } }
     }
 
     func run() async throws {
         Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let redis = try noPeers ? nil : RedisRun(keys: keys, valueBytes: valueBytes)
         defer { redis?.stop() }
-        let waiting = try redis.map { _ in try RedisWait(keys: keys, valueBytes: valueBytes) }
-        defer { waiting?.stop() }
+        var replicated: [String: RedisWait] = [:]
+        defer {
+            for servers in replicated.values {
+                servers.stop()
+            }
+        }
+        for variant in try chosenVariants() where variant.ackedBy > 1 && redis != nil {
+            replicated[variant.name] = try RedisWait(copies: variant.copies, keys: keys, valueBytes: valueBytes)
+        }
         let cluster = try RpcCluster(others: 2, loops: 1, kind: .copies)
         var measurements = Measurements()
         do {
@@ -61,10 +76,11 @@ struct CopiesCommand: AsyncParsableCommand {
             for round in 1...rounds {
                 Report.progress("copies: round \(round) of \(rounds)")
                 for callers in try positiveNumbers(callers, "--callers") {
-                    for variant in CopiesVariant.all {
+                    for variant in try chosenVariants() {
                         var baseline = try [redis?.result(.set, callers: callers, seconds: seconds)].compactMap { $0 }
-                        if variant.ackedBy > 1, let waited = try await waiting?.run(clients: callers, seconds: seconds) {
-                            baseline.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
+                        if let servers = replicated[variant.name] {
+                            let waited = try await servers.run(clients: callers, seconds: seconds)
+                            baseline.append(BaselineResult(name: servers.name, load: waited))
                         }
                         let load = RpcLoad(
                             cache: variant.cache(of: cluster.own),
@@ -74,7 +90,7 @@ struct CopiesCommand: AsyncParsableCommand {
                             seconds: seconds
                         )
                         let own = try await load.run(.set, callers: callers, round: round)
-                        measurements.add("copies.\(variant.copies).\(variant.ackedBy).set.\(callers)", own, against: baseline)
+                        measurements.add("copies.\(variant.name).set.\(callers)", own, against: baseline)
                     }
                 }
             }

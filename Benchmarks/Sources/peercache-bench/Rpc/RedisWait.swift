@@ -4,22 +4,32 @@ import Foundation
 import NIOCore
 import NIOPosix
 
-/// Measures `SET` followed by `WAIT` on a Redis server with one replica, which is the closest equivalent to a strict `set`.
+/// Measures `SET` followed by `WAIT 1` on a Redis server with replicas, which is the closest equivalent to a `set` with `ackedBy: 2`.
 ///
 /// redis-benchmark cannot send this pair of commands, so this class has its own clients. They share one event loop. Each client has its own
 /// connection and sends both commands in a single write.
 final class RedisWait {
     private let server: ServerProcess
-    private let replica: ServerProcess
+    private let replicas: [ServerProcess]
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let keys: Int
     private let value: String
 
-    init(keys: Int, valueBytes: Int) throws {
+    /// - Parameter copies: The number of servers, including the primary.
+    init(copies: Int, keys: Int, valueBytes: Int) throws {
         self.keys = keys
         value = String(repeating: "x", count: valueBytes)
         server = try ServerProcess.redis("--repl-diskless-sync-delay 0")
-        replica = try ServerProcess.redis("--replicaof 127.0.0.1 \(server.port)")
+        replicas = try (1..<copies).map { [server] _ in try ServerProcess.redis("--replicaof 127.0.0.1 \(server.port)") }
+        for replica in replicas {
+            try Self.waitUntilConnected(replica)
+        }
+    }
+
+    /// The name of the measured operation in the results.
+    var name: String { "redis SET and WAIT 1, \(replicas.count + 1) copies" }
+
+    private static func waitUntilConnected(_ replica: ServerProcess) throws {
         for _ in 0..<200 {
             let info = ChildProcess.output(of: "redis-cli", ["-p", "\(replica.port)", "info", "replication"]) ?? ""
             if info.contains("master_link_status:up") {
@@ -31,7 +41,9 @@ final class RedisWait {
     }
 
     func stop() {
-        replica.stop()
+        for replica in replicas {
+            replica.stop()
+        }
         server.stop()
         try? group.syncShutdownGracefully()
     }

@@ -103,7 +103,7 @@ struct RpcCommand: AsyncParsableCommand {
         }
         let waiting =
             try strict && systems.contains { $0.name(of: .set, callers: 1) == "redis SET" }
-            ? RedisWait(keys: keys, valueBytes: valueBytes) : nil
+            ? RedisWait(copies: 3, keys: keys, valueBytes: valueBytes) : nil
         defer { waiting?.stop() }
         Machine.write(peers: systems.isEmpty ? [:] : BaselineProgram.versions, asJSON: json)
 
@@ -159,8 +159,9 @@ struct RpcCommand: AsyncParsableCommand {
                 // Let the system that was just measured finish its cleanup, because all systems share the same cores.
                 try await Task.sleep(for: .milliseconds(200))
             }
-            if operation == .set, let waited = try await waiting?.run(clients: callers, seconds: seconds) {
-                baseline.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
+            if operation == .set, let waiting {
+                let waited = try await waiting.run(clients: callers, seconds: seconds)
+                baseline.append(BaselineResult(name: waiting.name, load: waited))
             }
             for executor in try chosenExecutors {
                 let own = try await load.run(operation, callers: callers, on: executor, round: round)

@@ -2,32 +2,58 @@ import ArgumentParser
 import Foundation
 import Synchronization
 
-/// Runs the same Hummingbird application on PeerCache and on Redis.
+/// Runs the same Hummingbird application on PeerCache and on its alternatives.
 struct ServiceCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "service",
-        abstract: "Measures a Hummingbird shop with several instances, on PeerCache and on Redis.",
+        abstract: "Measures a Hummingbird shop with several instances, on PeerCache and on Redis with and without a local cache.",
         discussion: """
             Of all requests, 60 % show a product, 20 % list ten products, 15 % read a cart, 4 % write a cart, and 1 % change a product and \
             invalidate it. Products take 1.2 kB as JSON, and their popularity follows a Zipf distribution with exponent 0.9. A database \
             query is simulated by a pause of 2 ms.
 
-            With PeerCache, products have the default options, and carts have three copies and no near cache. Each instance has 256 MiB, \
-            and the traffic between instances is encrypted. With Redis, there is one server without a replica, persistence or encryption. \
-            Each instance has one pipelined connection, which uses the Redis client of PeerCache's tier.
+            With `peercache`, products have the default options, and carts have three copies and no near cache. Each instance has \
+            256 MiB, and the traffic between instances is encrypted. With `redis`, there is one server without a replica, persistence or \
+            encryption. Each instance has one pipelined connection, reads lists with MGET and loads misses concurrently. `redis-local` \
+            adds a local cache of decoded products, which is as large as the near cache, coalesces misses and is invalidated by pub/sub. \
+            `dictionary` is the floor. Its instances share nothing and serve stale products, and it runs only the `full` phase.
 
-            Each round starts new processes, loads every product once, and warms up with the requests of the `read` phase. It then measures four phases. In `full`, every user \
-            sends its next request as soon as it has a response. In `paced`, the users send --rate requests per second. In `read`, a \
-            request reads 100 products one by one, so that its CPU time is almost entirely the cache's. `deploy` is like `full`, while \
-            all instances are replaced one at a time.
+            Each round starts new processes, loads every product once, and warms up with the requests of the `read` phase. In `full`, \
+            every user sends its next request as soon as it has a response. In `paced`, the users send --rate requests per second. In \
+            `read`, a request reads 100 products one by one, so that its CPU time is almost entirely the cache's. `deploy` is like \
+            `full`, while all instances are replaced one at a time.
 
-            CPU time is the sum over all instances and the Redis server. It excludes the load generator, which shares their cores.
+            CPU time and resident memory are sums over all instances and the Redis server. They exclude the load generator, which shares \
+            their cores. A read of a product is stale if it misses a change whose invalidation had returned before the read began. \
+            Queries and stale reads are relative to the number of requests.
             """
     )
 
+    private enum Phase: String {
+        case full
+        case paced
+        case read
+        case deploy
+    }
+
+    private struct Figure {
+        let metric: String
+        let value: Double
+        let unit: String
+    }
+
+    /// The size of the data with `--large`, as a multiple of the near cache.
+    private static let largeDataRatio = 5.0
+    private static let memoryMegabytesMin = 16
+
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 3
-    @Option(help: "Seconds for the warm-up, and for each phase except the deploy.") var seconds = 10.0
+    @Option(help: "Systems, separated by commas.") var systems = "peercache,redis-local,redis,dictionary"
+    @Option(help: "Phases, separated by commas.") var phases = "full,paced,read,deploy"
+    @Flag(help: "Reduce the memory, so that the products are five times as large as the near cache and the local cache.") var large = false
+    @Option(help: "Seconds for the warm-up.") var warmup = 8.0
+    @Option(help: "Seconds for the `full` phase. `paced` and `read` take half as long.") var seconds = 8.0
+    @Option(help: "Seconds for which a replaced instance keeps running during the deploy.") var pause = 2.0
     @Option(help: "Number of instances of the shop.") var instances = 4
     @Option(help: "Number of concurrent users.") var users = 32
     @Option(help: "Number of products.") var products = 20_000
@@ -39,61 +65,118 @@ struct ServiceCommand: ParsableCommand {
                 "--rounds, --seconds, --instances, --products and --rate must be positive, and --users at least --instances"
             )
         }
+        guard warmup >= 0, pause >= 0 else { throw ValidationError("--warmup and --pause must not be negative") }
+        guard try memoryMegabytes() >= Self.memoryMegabytesMin else {
+            throw ValidationError("--large would leave a peer less than \(Self.memoryMegabytesMin) MiB; use more --products")
+        }
+        _ = try chosenSystems()
+        _ = try chosenPhases()
     }
 
-    private typealias Figures = [(metric: String, value: Double, unit: String)]
+    private var name: String { large ? "service.large" : "service" }
+
+    private func chosenSystems() throws -> [ShopSystem] {
+        try list(systems, "--systems", ShopSystem.init(rawValue:))
+    }
+
+    private func chosenPhases() throws -> [Phase] {
+        try list(phases, "--phases", Phase.init(rawValue:))
+    }
+
+    private func memoryMegabytes() throws -> Int {
+        guard large else { return ShopSettings.memoryMegabytes }
+        let nearProducts = Double(products) / Self.largeDataRatio
+        return Int(try (nearProducts / ShopSettings.nearProductsPerMegabyte()).rounded())
+    }
 
     func run() throws {
         signal(SIGPIPE, SIG_IGN)  // A request to an instance that has exited must count as a failure.
         Machine.write(peers: BaselineProgram.versions.filter { $0.key == "redis" }, asJSON: json)
         var measurements = Measurements()
         for round in 1...rounds {
-            Report.progress("service: round \(round) of \(rounds)")
-            for (own, redis) in zip(try measure(usesRedis: false), try measure(usesRedis: true)) {
-                measurements.add("service.\(own.metric)", own.value, own.unit, peer: ("redis", redis.value))
+            var figures: [ShopSystem: [Figure]] = [:]
+            for system in try chosenSystems() {
+                Report.progress("\(name), \(system.rawValue): round \(round) of \(rounds)")
+                figures[system] = try measure(system, peakInto: &measurements)
             }
+            compare(figures, into: &measurements)
         }
         Report.write(measurements, asJSON: json)
     }
 
-    private func measure(usesRedis: Bool) throws -> Figures {
-        let deployment = try ShopDeployment(instances: instances, usesRedis: usesRedis)
+    /// Pairs PeerCache's figures with those of each other system. If PeerCache did not run, the others are reported on their own.
+    private func compare(_ figures: [ShopSystem: [Figure]], into measurements: inout Measurements) {
+        let others = ShopSystem.allCases.filter { $0 != .peercache }.flatMap { system in
+            figures[system, default: []].map { (system: system, figure: $0) }
+        }
+        guard let ownFigures = figures[.peercache] else {
+            for (system, figure) in others {
+                measurements.add("\(name).\(figure.metric).\(system.rawValue)", figure.value, figure.unit)
+            }
+            return
+        }
+        for own in ownFigures {
+            let matches = others.filter { $0.figure.metric == own.metric }
+            if matches.isEmpty {
+                measurements.add("\(name).\(own.metric)", own.value, own.unit)
+            }
+            for (system, figure) in matches {
+                measurements.add("\(name).\(own.metric)", own.value, own.unit, peer: (system.title, figure.value))
+            }
+        }
+    }
+
+    /// Runs one round of a system. PeerCache's peak memory is added directly, because it is compared with a limit and not with a system.
+    private func measure(_ system: ShopSystem, peakInto measurements: inout Measurements) throws -> [Figure] {
+        let phases = try chosenPhases().filter { system != .dictionary || $0 == .full }
+        guard !phases.isEmpty else { return [] }
+
+        let memory = try memoryMegabytes()
+        let deployment = try ShopDeployment(system, instances: instances, products: products, memoryMegabytes: memory)
         defer { deployment.stop() }
         let load = ShopLoad(ports: deployment.ports, users: users)
         let zipf = Zipf(count: products, skew: 0.9)
-        let mix = mix(zipf)
-        let wait = { Thread.sleep(forTimeInterval: seconds) }
         _ = try load.run(everyProduct(), during: nil)
-        _ = try load.run(reads(zipf), during: wait)
+        _ = try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: warmup) }
 
-        func phase(
-            _ name: String,
-            _ requests: @escaping ShopLoad.Requests,
-            rate: Double? = nil,
-            _ body: @escaping () throws -> Void
-        ) throws
-            -> Figures
-        {
-            let before = try settledUsage(of: deployment)
-            let (result, failures) = try load.run(requests, rate: rate, during: body)
-            guard result.operations > 0 else {
-                throw ValidationError("no request succeeded in the phase `\(name)`")
-            }
-            let after = try settledUsage(of: deployment)
-            let count = Double(result.operations)
-            return [
-                ("\(name).throughput", result.throughput, "1/s"), ("\(name).p50", result.p50 / 1000, "ms"),
-                ("\(name).p99", result.p99 / 1000, "ms"),
-                ("\(name).cpu", Double(after.cpuNanoseconds - before.cpuNanoseconds) / 1000 / count, "µs"),
-                ("\(name).queries", Double(after.queries - before.queries) * 1000 / count, "per 1000"),
-                ("\(name).failed", Double(failures), "requests"),
-            ]
+        let figures = try phases.flatMap { try measure($0, of: deployment, load, zipf) }
+        if system == .peercache, phases.contains(.deploy) {
+            measurements.addPeakMemory("\(name).deploy.peak", bytes: try deployment.peakBytes(), memoryMegabytes: memory)
         }
-        return try phase("full", mix, wait) + phase("paced", mix, rate: rate, wait)
-            + phase("read", reads(zipf), wait).filter { $0.metric == "read.cpu" }.map {
-                ($0.metric, $0.value / Self.readsPerRequest, $0.unit)
+        return figures
+    }
+
+    private func measure(_ phase: Phase, of deployment: ShopDeployment, _ load: ShopLoad, _ zipf: Zipf) throws -> [Figure] {
+        let before = try settledUsage(of: deployment)
+        let (result, failures) =
+            switch phase {
+            case .full:
+                try load.run(mix(zipf)) { Thread.sleep(forTimeInterval: seconds) }
+            case .paced:
+                try load.run(mix(zipf), rate: rate) { Thread.sleep(forTimeInterval: seconds / 2) }
+            case .read:
+                try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: seconds / 2) }
+            case .deploy:
+                try load.run(mix(zipf)) { try deployment.replaceAll(pause: pause) }
             }
-            + phase("deploy", mix) { try deployment.replaceAll(pause: seconds / 5) }
+        guard result.operations > 0 else { throw ValidationError("no request succeeded in the phase `\(phase)`") }
+        let after = try settledUsage(of: deployment)
+
+        let count = Double(result.operations)
+        let cpu = Double(after.cpuNanoseconds - before.cpuNanoseconds) / 1000 / count
+        if phase == .read {
+            return [Figure(metric: "read.cpu", value: cpu / Self.readsPerRequest, unit: "µs")]
+        }
+        return [
+            Figure(metric: "\(phase).throughput", value: result.throughput, unit: "1/s"),
+            Figure(metric: "\(phase).p50", value: result.p50 / 1000, unit: "ms"),
+            Figure(metric: "\(phase).p99", value: result.p99 / 1000, unit: "ms"),
+            Figure(metric: "\(phase).cpu", value: cpu, unit: "µs"),
+            Figure(metric: "\(phase).memory", value: Double(deployment.residentBytes) / Double(1 << 20), unit: "MiB"),
+            Figure(metric: "\(phase).queries", value: Double(after.queries - before.queries) * 1000 / count, unit: "per 1000"),
+            Figure(metric: "\(phase).stale", value: Double(after.staleReads - before.staleReads) * 1e6 / count, unit: "per million"),
+            Figure(metric: "\(phase).failed", value: Double(failures), unit: "requests"),
+        ]
     }
 
     /// Waits for the instances' next report, so that the usage includes all requests.
@@ -110,9 +193,9 @@ struct ServiceCommand: ParsableCommand {
             case 60..<80:
                 "GET /lists/" + (0..<10).map { _ in "\(zipf.rank(using: &random))" }.joined(separator: ",")
             case 80..<95:
-                "GET /carts/\(Int.random(in: 0..<1000, using: &random))"
+                "GET /carts/\(Int.random(in: 0..<ShopSettings.cartCount, using: &random))"
             case 95..<99:
-                "PUT /carts/\(Int.random(in: 0..<1000, using: &random))"
+                "PUT /carts/\(Int.random(in: 0..<ShopSettings.cartCount, using: &random))"
             default:
                 "PUT /products/\(Int.random(in: 0..<products, using: &random))"
             }

@@ -1,7 +1,4 @@
-import NIOCore
 import PeerCache
-import PeerCacheBenchSupport
-import Synchronization
 
 /// A product of the benchmark's shop. It takes about 1.2 kB as JSON.
 struct ShopProduct: Codable, Sendable {
@@ -12,6 +9,7 @@ struct ShopProduct: Codable, Sendable {
     }
 
     var id: Int
+    var version = 0
     var cents: Int
     var name: String
     var summary: String
@@ -33,22 +31,7 @@ struct ShopCart: Codable, Sendable {
     var products: [Int] = []
 }
 
-/// Simulates a database. A query takes 2 ms and almost no CPU time, so that the results show only the cost of the cache.
-final class ShopDatabase: Sendable {
-    let queries = Atomic(0)
-
-    func product(_ id: Int) async throws -> ShopProduct {
-        queries.add(1, ordering: .relaxed)
-        try await update(id)
-        return ShopProduct(id: id)
-    }
-
-    func update(_: Int) async throws {
-        try await Task.sleep(for: .milliseconds(2))
-    }
-}
-
-/// The cache of the benchmark's shop. It is the only part of the shop that differs between the two systems.
+/// The cache of the benchmark's shop. It is the only part of the shop that differs between the systems.
 protocol ShopCache: Sendable {
     func product(_ id: Int) async throws -> ShopProduct?
     func products(_ ids: [Int]) async throws -> [ShopProduct]
@@ -57,19 +40,16 @@ protocol ShopCache: Sendable {
     func setCart(_ id: Int, _ cart: ShopCart) async throws
 }
 
-private let ttlSeconds = 3600
-
-/// Products use the default options. Carts have three copies and no near cache, as the manual recommends for sessions.
+/// The shop on PeerCache.
 struct EmbeddedShopCache: ShopCache {
     private let products: Cache<Int, ShopProduct>
     private let carts: Cache<Int, ShopCart>
 
     init(_ peer: CachePeer, _ database: ShopDatabase) {
-        let ttl = Duration.seconds(ttlSeconds)
-        products = peer.cache("products", key: Int.self, value: ShopProduct.self, options: .init(ttl: ttl)) {
+        products = peer.cache("products", key: Int.self, value: ShopProduct.self, options: ShopSettings.productOptions) {
             try await database.product($0)
         }
-        carts = peer.cache("carts", key: Int.self, value: ShopCart.self, options: .init(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero))
+        carts = peer.cache("carts", key: Int.self, value: ShopCart.self, options: ShopSettings.cartOptions)
     }
 
     func product(_ id: Int) async throws -> ShopProduct? {
@@ -91,47 +71,5 @@ struct EmbeddedShopCache: ShopCache {
 
     func setCart(_ id: Int, _ cart: ShopCart) async throws {
         try await carts.set(id, cart)
-    }
-}
-
-/// The usual cache-aside pattern on one Redis server, with the same JSON codec.
-struct RedisShopCache: ShopCache {
-    let redis: RedisClient
-    let database: ShopDatabase
-    let productCodec = ValueCodec<ShopProduct>.json
-    let cartCodec = ValueCodec<ShopCart>.json
-
-    func product(_ id: Int) async throws -> ShopProduct? {
-        try await products([id]).first
-    }
-
-    func products(_ ids: [Int]) async throws -> [ShopProduct] {
-        var products: [ShopProduct] = []
-        for (id, bytes) in zip(ids, try await redis.get(ids.map { "product:\($0)" })) {
-            if let bytes {
-                products.append(try productCodec.decode(ByteBuffer(bytes: bytes)))
-            } else {
-                products.append(try await load(id))
-            }
-        }
-        return products
-    }
-
-    private func load(_ id: Int) async throws -> ShopProduct {
-        let product = try await database.product(id)
-        try await redis.set("product:\(id)", Array(buffer: productCodec.encode(product)), seconds: ttlSeconds)
-        return product
-    }
-
-    func invalidate(_ id: Int) async throws {
-        try await redis.remove("product:\(id)")
-    }
-
-    func cart(_ id: Int) async throws -> ShopCart? {
-        try await redis.get(["cart:\(id)"])[0].map { try cartCodec.decode(ByteBuffer(bytes: $0)) }
-    }
-
-    func setCart(_ id: Int, _ cart: ShopCart) async throws {
-        try await redis.set("cart:\(id)", Array(buffer: cartCodec.encode(cart)), seconds: ttlSeconds)
     }
 }

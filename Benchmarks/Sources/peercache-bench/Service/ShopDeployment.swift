@@ -7,6 +7,7 @@ final class ShopDeployment {
     /// The resources that the deployment has used so far, including the instances that have stopped.
     struct Usage {
         var queries = 0
+        var staleReads = 0
         var cpuNanoseconds: UInt64 = 0
     }
 
@@ -17,6 +18,20 @@ final class ShopDeployment {
 
     private final class Report: Sendable {
         let latest = Mutex((isReady: false, usage: Usage()))
+        /// The instance's peak resident memory, which it reports when it exits.
+        let peakBytes = Atomic(0)
+
+        /// Records a line that the instance has printed.
+        func record(_ line: String) {
+            let words = line.split(separator: " ")
+            let numbers = words.compactMap { Int($0) }
+            if words.first == "state", numbers.count == 3 {
+                let usage = Usage(queries: numbers[0], staleReads: numbers[1], cpuNanoseconds: UInt64(numbers[2]))
+                latest.withLock { $0 = (words[1] == "true", usage) }
+            } else if words.first == "peak", let bytes = numbers.first {
+                peakBytes.store(bytes, ordering: .relaxed)
+            }
+        }
     }
 
     private struct Instance {
@@ -27,16 +42,24 @@ final class ShopDeployment {
     }
 
     let ports = Ports()
+    private let databaseFile: URL
+    private let arguments: [String]
     private let redis: ServerProcess?
     private var instances: [Instance] = []
     private var reports: [Report] = []
 
-    init(instances count: Int, usesRedis: Bool) throws {
-        redis = usesRedis ? try ServerProcess.redis() : nil
+    init(_ system: ShopSystem, instances count: Int, products: Int, memoryMegabytes: Int) throws {
+        redis = system.usesRedis ? try ServerProcess.redis() : nil
+        databaseFile = try ShopDatabase.createFile(products: products)
+        arguments = ["shop-instance", "--system", system.rawValue, "--database-path", databaseFile.path, "--memory", "\(memoryMegabytes)"]
         for _ in 0..<count {
             instances.append(try startInstance())
         }
         ports.all.withLock { [instances] in $0 = instances.map(\.port) }
+    }
+
+    deinit {
+        try? FileManager.default.removeItem(at: databaseFile)
     }
 
     func stop() {
@@ -51,10 +74,24 @@ final class ShopDeployment {
             var total = Usage(cpuNanoseconds: try Clock.processNanoseconds(of: redis.map { [$0.processIdentifier] } ?? []))
             for usage in reports.map({ $0.latest.withLock { $0.usage } }) {
                 total.queries += usage.queries
+                total.staleReads += usage.staleReads
                 total.cpuNanoseconds += usage.cpuNanoseconds
             }
             return total
         }
+    }
+
+    /// The resident memory of the running instances and the Redis server together.
+    var residentBytes: Int {
+        let processes = instances.map(\.process.processIdentifier) + (redis.map { [$0.processIdentifier] } ?? [])
+        return processes.reduce(0) { $0 + ResidentMemory.exact("\($1)") }
+    }
+
+    /// Returns the highest resident memory that any instance has had, including the instances that have stopped.
+    func peakBytes() throws -> Int {
+        let running = try instances.map { try ResidentMemory.peak(of: $0.process.processIdentifier) }
+        let stopped = reports.map { $0.peakBytes.load(ordering: .relaxed) }
+        return (running + stopped).max() ?? 0
     }
 
     /// Replaces one instance at a time. A new instance takes over the requests when it is ready, and the old one then gets SIGTERM.
@@ -73,7 +110,7 @@ final class ShopDeployment {
     /// Starts an instance and waits until it is ready.
     private func startInstance() throws -> Instance {
         let options = redis.map { ["--redis", "\($0.port)"] } ?? instances.flatMap { ["--seed", $0.address] }
-        let process = try ChildProcess.spawnSelf(["shop-instance"] + options)
+        let process = try ChildProcess.spawnSelf(arguments + options)
         let report = Report()
         let line = try process.readLine()
         let words = line.split(separator: " ")
@@ -81,11 +118,7 @@ final class ShopDeployment {
             throw ValidationError("an instance of the shop failed to start: \(line)")
         }
         reports.append(report)
-        process.forEachLine { line in
-            let words = line.split(separator: " ")
-            guard words.count == 4, words[0] == "state", let queries = Int(words[2]), let cpu = UInt64(words[3]) else { return }
-            report.latest.withLock { $0 = (words[1] == "true", Usage(queries: queries, cpuNanoseconds: cpu)) }
-        }
+        process.forEachLine { report.record($0) }
         let deadline = Clock.nanoseconds + 60_000_000_000
         while !report.latest.withLock({ $0.isReady }) {
             guard Clock.nanoseconds < deadline else {

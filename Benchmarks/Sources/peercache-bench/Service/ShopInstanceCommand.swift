@@ -4,38 +4,38 @@ import Hummingbird
 import Logging
 import NIOCore
 import PeerCache
-import PeerCacheBenchSupport
 import Synchronization
 import UnixSignals
 
 /// The child process of ``ServiceCommand``: one instance of a Hummingbird shop. It stops gracefully on SIGTERM.
 ///
-/// The process prints `listens HTTP-PORT PEER-ADDRESS` once, and then `state IS-READY QUERIES CPU-NANOSECONDS` ten times a second.
+/// The process prints `listens HTTP-PORT PEER-ADDRESS` once, and then `state IS-READY QUERIES STALE-READS CPU-NANOSECONDS` ten times a
+/// second. Its last line is `peak RESIDENT-BYTES`.
 struct ShopInstanceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "shop-instance", shouldDisplay: false)
 
-    @Option(help: "The port of the Redis server. Without it, the shop uses PeerCache.") var redis: Int?
+    @Option var system: ShopSystem
+    @Option(help: "The file with the products' versions.") var databasePath: String
+    @Option(help: "The peer's memory in MiB. It also determines the capacity of the local cache in front of Redis.") var memory: Int
+    @Option(help: "The port of the Redis server.") var redis = 0
     @Option var seed: [String] = []
 
     func run() async throws {
         ChildProcess.endWithStandardInput()
         var logger = Logger(label: "shop")
         logger.logLevel = .error
-        let database = ShopDatabase()
-        let peer = redis == nil ? try makePeer(logger) : nil
-        let cache: any ShopCache =
-            if let peer {
-                EmbeddedShopCache(peer, database)
-            } else {
-                RedisShopCache(redis: try await RedisClient(port: redis ?? 0), database: database)
-            }
+        let database = try ShopDatabase(path: databasePath)
+        let (cache, peer) = try await makeCache(database)
+        let catalog = ShopCatalog(cache, database)
         @Sendable func printState(isReady: Bool) {
             let cpu = (try? Clock.processNanoseconds(of: [getpid()])) ?? 0
-            Self.printLine("state \(isReady) \(database.queries.load(ordering: .relaxed)) \(cpu)")
+            let queries = database.queries.load(ordering: .relaxed)
+            let staleReads = catalog.staleReads.load(ordering: .relaxed)
+            Self.printLine("state \(isReady) \(queries) \(staleReads) \(cpu)")
         }
         let (ports, listening) = AsyncStream.makeStream(of: Int.self)
         let app = Application(
-            router: Self.routes(cache, database),
+            router: Self.routes(cache, catalog),
             configuration: .init(address: .hostname("127.0.0.1", port: 0)),
             services: peer.map { [$0] } ?? [],
             onServerRunning: { listening.yield($0.localAddress?.port ?? 0) },
@@ -60,37 +60,40 @@ struct ShopInstanceCommand: AsyncParsableCommand {
             group.cancelAll()
         }
         printState(isReady: false)
+        Self.printLine("peak \(try ResidentMemory.peak())")
     }
 
-    private func makePeer(_ logger: Logger) throws -> CachePeer {
-        var configuration = CachePeerConfiguration(cluster: "shop")
-        configuration.bind = .init(host: "127.0.0.1", port: 0)
-        configuration.discovery = seed.isEmpty ? .none : .peers(seed)
-        configuration.security = .sharedSecret("a secret of the benchmark, long enough")
-        configuration.memory = .megabytes(256)
-        configuration.logger = logger
-        return try CachePeer(configuration: configuration)
+    private func makeCache(_ database: ShopDatabase) async throws -> (any ShopCache, CachePeer?) {
+        switch system {
+        case .peercache:
+            let peer = try ShopSettings.makePeer(seeds: seed, memoryMegabytes: memory)
+            return (EmbeddedShopCache(peer, database), peer)
+        case .redisLocal:
+            let capacity = Int(try ShopSettings.nearProductsPerMegabyte() * Double(memory))
+            return (try await TwoLevelShopCache(port: redis, database: database, capacity: capacity), nil)
+        case .redis:
+            return (RedisShopCache(redis: try await RedisClient(port: redis), database: database), nil)
+        case .dictionary:
+            return (DictionaryShopCache(database), nil)
+        }
     }
 
-    private static func routes(_ cache: any ShopCache, _ database: ShopDatabase) -> Router<BasicRequestContext> {
+    private static func routes(_ cache: any ShopCache, _ catalog: ShopCatalog) -> Router<BasicRequestContext> {
         @Sendable func ids(_ context: BasicRequestContext) throws -> [Int] {
             try context.parameters.require("ids").utf8.split(separator: UInt8(ascii: ",")).compactMap { Int(Substring($0)) }
         }
         let router = Router()
         router.get("products/:id") { _, context -> String in
-            guard let product = try await cache.product(context.parameters.require("id", as: Int.self)) else {
-                throw HTTPError(.notFound)
-            }
+            let product = try await catalog.product(context.parameters.require("id", as: Int.self))
             let reviews = product.reviews.map { "<li>\($0.stars) stars, \($0.title): \($0.text)</li>" }.joined()
             return "<h1>\(product.name)</h1><p>\(product.summary)</p><p>\(product.cents)</p><ul>\(reviews)</ul>"
         }
         router.get("lists/:ids") { _, context in
-            try await cache.products(ids(context)).map { "<li>\($0.name), \($0.cents)</li>" }.joined()
+            try await catalog.products(ids(context)).map { "<li>\($0.name), \($0.cents)</li>" }.joined()
         }
         router.put("products/:id") { _, context -> String in
             let id = try context.parameters.require("id", as: Int.self)
-            try await database.update(id)
-            try await cache.invalidate(id)
+            try await catalog.change(id)
             return "saved"
         }
         router.get("carts/:id") { _, context in
@@ -105,7 +108,7 @@ struct ShopInstanceCommand: AsyncParsableCommand {
         router.get("totals/:ids") { _, context -> String in
             var cents = 0
             for id in try ids(context) {
-                cents += try await cache.product(id)?.cents ?? 0
+                cents += try await catalog.product(id).cents
             }
             return "\(cents)"
         }

@@ -1,0 +1,47 @@
+import ArgumentParser
+import Logging
+import NIOCore
+import PeerCache
+
+/// The caches on which the shop can run.
+enum ShopSystem: String, CaseIterable, ExpressibleByArgument {
+    case peercache
+    case redisLocal = "redis-local"
+    case redis
+    case dictionary
+
+    /// The system's name in the results.
+    var title: String { self == .redisLocal ? "redis with local cache" : rawValue }
+    var usesRedis: Bool { self == .redis || self == .redisLocal }
+}
+
+/// The shop's cache settings, which the `handoff` benchmark uses too.
+enum ShopSettings {
+    static let ttl = Duration.seconds(3600)
+    static let memoryMegabytes = 256
+    static let productOptions = CacheOptions(ttl: ttl)
+    /// Carts have three copies and no near cache, as the manual recommends for sessions.
+    static let cartOptions = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero)
+    static let cartCount = 1000
+
+    /// The near cache's entries get 7/64 of a peer's memory (see `MemoryBudget`).
+    private static let nearBytesPerMegabyte = (1 << 20) * 7 / 64
+    /// What the near cache charges for an entry besides the encoded value, namely `NearStore.overheadBytes` and a key.
+    private static let nearOverheadBytes = 96 + 8
+
+    /// Returns how many products the near cache holds for each MiB of a peer's memory.
+    static func nearProductsPerMegabyte() throws -> Double {
+        let encoded = try ValueCodec<ShopProduct>.json.encode(ShopProduct(id: 1000))
+        return Double(nearBytesPerMegabyte) / Double(encoded.readableBytes + nearOverheadBytes)
+    }
+
+    static func makePeer(seeds: [String], memoryMegabytes: Int) throws -> CachePeer {
+        var configuration = CachePeerConfiguration(cluster: "shop")
+        configuration.bind = .init(host: "127.0.0.1", port: 0)
+        configuration.discovery = seeds.isEmpty ? .none : .peers(seeds)
+        configuration.security = .sharedSecret("a secret of the benchmark, long enough")
+        configuration.memory = .megabytes(memoryMegabytes)
+        configuration.logger.logLevel = .error
+        return try CachePeer(configuration: configuration)
+    }
+}
