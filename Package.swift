@@ -183,7 +183,7 @@ for target in testPrograms { target.path = "Tests/Integration/Sources/\(target.n
 
 let benchSupport = Target.target(
     name: "PeerCacheBenchSupport",
-    dependencies: ["PeerCacheSimulation", "PeerCacheRedisClient", nio("NIOCore"), nio("NIOPosix")],
+    dependencies: ["PeerCacheSimulation"],
     path: "Benchmarks/Support"
 )
 

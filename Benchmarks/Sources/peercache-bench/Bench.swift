@@ -14,7 +14,7 @@ struct Bench: AsyncParsableCommand {
             CopiesCommand.self, EncryptionCommand.self, SizeCommand.self, MemoryCommand.self, FootprintCommand.self, ExpiryCommand.self,
             HitRatioCommand.self, GossipCommand.self, DependenciesCommand.self,
             MembersCommand.self, EverywhereCommand.self, DeployCommand.self, ScrapeCommand.self, ResultsCommand.self,
-            LimitsCommand.self, ChannelsCommand.self, OwnedCommand.self, HandoffCommand.self,
+            LimitsCommand.self, ChannelsCommand.self, OwnedCommand.self, HandoffCommand.self, JoinCommand.self,
             // The remaining subcommands run as child processes of the benchmarks above.
             MemoryPartCommand.self, RpcPeerCommand.self, MemberCommand.self, EverywhereMemberCommand.self, DeployPeerCommand.self,
             ChannelMemberCommand.self, ShopInstanceCommand.self, HandoffPeerCommand.self,

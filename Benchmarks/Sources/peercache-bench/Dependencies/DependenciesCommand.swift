@@ -12,15 +12,17 @@ struct DependenciesCommand: AsyncParsableCommand {
             Runs the peers in this process, on loopback and with encryption. Each peer starts its share of the invalidations at a fixed \
             rate. cores is the CPU usage of the process divided by the number of peers, and includes the callers. Before each round, \
             every key gets a page that is built from five keys. The baseline is a cache without dependents.
+
+            Keep the rate well below what the machine can sustain. Otherwise, the latency is mostly time spent waiting for a core.
             """
     )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of peers.") var peers = 5
-    @Option(help: "Invalidations per second, for all peers together.") var rate = 5_000
+    @Option(help: "Invalidations per second, for all peers together.") var rate = 500
     @Option(help: "Rounds. Results are medians.") var rounds = 3
-    @Option(help: "Seconds per measurement in each round.") var seconds = 10
-    @Option(help: "Keys.") var keys = 50_000
+    @Option(help: "Seconds per measurement in each round.") var seconds = 5
+    @Option(help: "Keys.") var keys = 2_500
 
     private typealias Strings = Cache<Int, String>
     private static let callersPerPeer = 50

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// The processes of ``HandoffCommand``. Each change returns when the cluster has settled.
+/// The processes of ``HandoffCommand`` and ``JoinCommand``. Unless noted otherwise, a change returns when the cluster has settled.
 final class HandoffCluster {
     /// The resources that all processes have used so far, including those that have left.
     struct Usage {
@@ -41,9 +41,14 @@ final class HandoffCluster {
         try children.reduce(into: departed) { try $0.add($1) }
     }
 
-    func addPeer() throws {
+    /// Starts a process, but does not wait until it has joined.
+    func startPeer() throws {
         let seeds = states.compactMap(\.address).flatMap { ["--seed", $0] }
         children.append(try ChildProcess.spawnSelf(["handoff-peer", "--memory", "\(memoryMegabytes)"] + seeds))
+    }
+
+    func addPeer() throws {
+        try startPeer()
         try settle()
     }
 

@@ -10,7 +10,7 @@ struct ManyCommand: AsyncParsableCommand {
         discussion: """
             keys: keys per second across all callers. Each caller has one call in flight. PeerCache's callers share one connection, \
             while redis-benchmark opens one per caller. PeerCache reads consecutive keys from a random offset, while redis-benchmark \
-            reads random keys.
+            reads random keys. Neither system encrypts its traffic.
             """
     )
 
@@ -36,7 +36,7 @@ struct ManyCommand: AsyncParsableCommand {
         Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let redis = try noPeers ? nil : RedisRun(keys: keys, valueBytes: valueBytes)
         defer { redis?.stop() }
-        let cluster = try RpcCluster(loops: 1)
+        let cluster = try RpcCluster(loops: 1, isSecured: false)
         var measurements = Measurements()
         do {
             let value = ByteBuffer(repeating: 0x78, count: valueBytes)

@@ -38,11 +38,12 @@ struct FootprintCommand: AsyncParsableCommand {
         }
         Machine.write(asJSON: json)
         var measurements = Measurements()
-        for kind in Kind.allCases {
+        // The processes run at the same time, because only their memory is measured.
+        let children = try Kind.allCases.map { try ChildProcess.spawnSelf(["footprint", "--memory", "\(memory)", "--kind", $0.rawValue]) }
+        let limit = ResidentMemory.containerLimit(memoryMegabytes: memory) - Double(memory) / 8
+        for (kind, child) in zip(Kind.allCases, children) {
             Report.progress(kind.rawValue)
-            let child = try ChildProcess.spawnSelf(["footprint", "--memory", "\(memory)", "--kind", kind.rawValue])
             defer { child.stop() }
-            let limit = (1.5 - 0.125) * Double(memory) + 64
             measurements.add("footprint.\(kind)", try child.readResponse(Double.self), "MiB", peer: ("recommended limit", limit))
         }
         Report.write(measurements, asJSON: json)
@@ -58,13 +59,11 @@ struct FootprintCommand: AsyncParsableCommand {
         case .numbers:
             try await fill(.messagePack) { Array(repeating: $0 % 100, count: 1000) }
         case .text:
-            try await fill(ValueCodec<String>.utf8.compressed()) { key in (0..<200).map { "<td>\(key) has item \($0 % 40)</td>" }.joined() }
+            let template = (0..<200).map { "<td>KEY has item \($0 % 40)</td>" }.joined()
+            let parts = template.components(separatedBy: "KEY")
+            try await fill(ValueCodec<String>.utf8.compressed()) { parts.joined(separator: String($0)) }
         }
-        let status = try String(contentsOfFile: "/proc/self/status", encoding: .utf8).split(separator: "\n")
-        guard let kibibytes = status.first(where: { $0.hasPrefix("VmHWM:") }).flatMap({ Double($0.filter(\.isNumber)) }) else {
-            throw ValidationError("/proc/self/status does not have the peak memory")
-        }
-        return kibibytes / 1024
+        return Double(try ResidentMemory.peak()) / Double(1 << 20)
     }
 
     /// Writes values until the store has evicted half as many as it holds. Written values also enter the near cache.

@@ -24,6 +24,9 @@ struct RedisCommand: AsyncParsableCommand {
     @Option(help: "Keys.") var keys = 10_000
     @Option(help: "Event loops per peer.") var loops = 1
     @Option(help: "Only the commands whose name contains this.") var only = ""
+    @Flag(help: "Only GET, SET and pipelined GET, which the results page shows.") var basic = false
+
+    static let basicCommands = ["GET", "SET", "GET pipelined"]
 
     /// The name of each command in the results, and its redis-benchmark arguments.
     private static let commands: [(name: String, arguments: [String])] = [
@@ -39,6 +42,11 @@ struct RedisCommand: AsyncParsableCommand {
             )
         }
         _ = try positiveNumbers(peers, "--peers")
+    }
+
+    private func isChosen(_ name: String) -> Bool {
+        guard only.isEmpty || name.contains(only) else { return false }
+        return !basic || Self.basicCommands.contains(name)
     }
 
     func run() async throws {
@@ -60,7 +68,7 @@ struct RedisCommand: AsyncParsableCommand {
             let own = try RedisRun(ports, keys: keys, valueBytes: valueBytes)
             for round in 1...rounds {
                 Report.progress("redis, \(count) peers: round \(round) of \(rounds)")
-                for (name, arguments) in Self.commands where only.isEmpty || name.contains(only) {
+                for (name, arguments) in Self.commands where isChosen(name) {
                     let result = try own.run(arguments, clients: clients, seconds: seconds)
                     let baseline = try redis.run(arguments, clients: clients, seconds: seconds)
                     measurements.add("redis.\(count).\(name)", result, against: [BaselineResult(name: "redis", load: baseline)])

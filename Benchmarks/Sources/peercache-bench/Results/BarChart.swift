@@ -14,9 +14,9 @@ struct BarChart {
     }
 
     private static let columns = 3
-    private static let panelWidth = 310
-    private static let nameWidth = 100
-    private static let barWidthMax = 135
+    private static let panelWidth = 330
+    private static let nameWidth = 130
+    private static let barWidthMax = 125
     private static let barHeight = 22
     private static let headingHeight = 44
     private static let margin = 14

@@ -5,7 +5,7 @@ struct Question {
         /// The name of the comparison in `Benchmarks/run`.
         var comparison: String
         var metric: String
-        /// The beginnings of the names of the systems to compare with.
+        /// The beginnings of the names of the systems to compare with. A whole name takes precedence.
         var others: [String]
         var isCharted: Bool
 
@@ -27,36 +27,55 @@ struct Question {
 }
 
 extension Question {
-    static let all = [service, local, remote, many, writes, features, redisPort, store, footprint, hitRatio, changes, failures, size]
+    static let all = [
+        service, largeService, local, owned, remote, many, writes, codecs, features, redisPort, store, footprint, hitRatio, changes,
+        handoff, failures, size,
+    ]
 
     private static let redis = ["redis"]
+    private static let shops = [ShopSystem.redisLocal, .redis, .dictionary].map(\.title)
 
     static let service = Question(
         title: "How fast is a real service?",
         method: """
             Four instances of a Hummingbird shop serve product pages, lists and carts to 32 users, and 5 % of the requests write. The \
-            same application runs on PeerCache and on one Redis server, which it reaches through the Redis client of PeerCache's tier. \
-            That variant keeps nothing in the process, so it decodes every value that it reads. CPU time includes the Redis server, and \
-            the load generator shares the machine. The deploy replaces all instances at full load. The last row comes from requests \
-            that read 100 products each, and includes their HTTP handling.
+            same application runs on PeerCache, on one Redis server, and on Redis with a local cache of decoded products. All products \
+            fit in the near cache and in that local cache. `dictionary` is the floor, whose instances share nothing. CPU time and memory \
+            include the Redis server. Queries and stale reads are relative to the number of requests. [The method](README.md#the-shop) \
+            has the details.
             """,
         chart: "service",
-        rows: [("Full load", "full"), ("Rolling deploy", "deploy"), ("At 1,000 requests per second", "paced")].flatMap {
-            title,
-            phase in
-            let isCharted = phase != "paced"
-            let throughput = Row("\(title): requests per second", "service.\(phase).throughput", against: redis, isCharted: isCharted)
-            return (isCharted ? [throughput] : []) + [
-                Row("\(title): median latency", "service.\(phase).p50", against: redis),
-                Row("\(title): p99 latency", "service.\(phase).p99", against: redis, isCharted: isCharted),
-                Row("\(title): CPU per request", "service.\(phase).cpu", against: redis, isCharted: isCharted),
-                Row("\(title): database queries", "service.\(phase).queries", against: redis),
-            ]
-        } + [
-            Row("Failed requests during the deploy", "service.deploy.failed", against: redis),
-            Row("CPU per cache read", "service.read.cpu", against: redis),
+        rows: shopRows("Full load", "service.full", in: "service") + shopRows("Rolling deploy", "service.deploy", in: "service") + [
+            Row("Rolling deploy: failed requests", "service.deploy.failed", against: shops),
+            Row("Rolling deploy: peak memory of an instance", "service.deploy.peak", against: ["recommended"]),
+            Row("At 1,000 requests per second: median latency", "service.paced.p50", against: shops),
+            Row("At 1,000 requests per second: p99 latency", "service.paced.p99", against: shops),
+            Row("At 1,000 requests per second: CPU per request", "service.paced.cpu", against: shops),
+            Row("CPU per cache read, in requests of 100 reads", "service.read.cpu", against: shops),
         ]
     )
+
+    private static let largeService = Question(
+        title: "What if the data does not fit in the near cache?",
+        method: """
+            The same shop has less memory, so that the near cache and the local cache each hold a fifth of the products. The peers' \
+            stores and the Redis server still hold all of them.
+            """,
+        chart: "large",
+        rows: shopRows("Full load", "service.large.full", in: "large")
+    )
+
+    private static func shopRows(_ title: String, _ phase: String, in comparison: String) -> [Row] {
+        [
+            Row("\(title): requests per second", "\(phase).throughput", in: comparison, against: shops, isCharted: true),
+            Row("\(title): median latency", "\(phase).p50", in: comparison, against: shops),
+            Row("\(title): p99 latency", "\(phase).p99", in: comparison, against: shops, isCharted: true),
+            Row("\(title): CPU per request", "\(phase).cpu", in: comparison, against: shops, isCharted: true),
+            Row("\(title): memory of all processes", "\(phase).memory", in: comparison, against: shops),
+            Row("\(title): database queries", "\(phase).queries", in: comparison, against: shops),
+            Row("\(title): stale reads", "\(phase).stale", in: comparison, against: shops),
+        ]
+    }
 
     private static let local = Question(
         title: "What does a read in the same process cost?",
@@ -67,6 +86,17 @@ extension Question {
             Row("Near hit, 100,000 structs", "near.peek.plain.100000.threads1", against: ["Caffeine", "groupcache"], isCharted: true),
             Row("Near hit, 10,000 objects", "near.peek.object.10000.threads1", against: ["Caffeine", "groupcache"], isCharted: true),
             Row("A field of an `Everywhere` value", "everywhere.field", against: ["Mutex"]),
+        ]
+    )
+
+    private static let owned = Question(
+        title: "Do calls for a peer's own keys scale with threads?",
+        method: "One peer owns all keys, and its near cache is off. Two threads with separate peers show the most that the machine allows.",
+        rows: [
+            Row("Reads, one thread", "owned.get.threads1"),
+            Row("Reads with two threads, relative to one", "owned.get.scaling2", against: ["separate peers"]),
+            Row("Writes, one thread", "owned.set.threads1"),
+            Row("Writes with two threads, relative to one", "owned.set.scaling2", against: ["separate peers"]),
         ]
     )
 
@@ -107,7 +137,7 @@ extension Question {
 
     private static let many = Question(
         title: "How fast are batches and large values?",
-        method: "One other peer owns all keys.",
+        method: "One other peer owns all keys. Neither system encrypts its traffic.",
         rows: [
             Row("`getMany` of 10 keys, 32 callers: keys per second", "many.10.32.keys", against: redis),
             Row("`getMany` of 100 keys, 32 callers: keys per second", "many.100.32.keys", against: redis),
@@ -119,18 +149,29 @@ extension Question {
 
     private static let writes = Question(
         title: "What do writes and replicas cost?",
-        method: "50 callers set 100-byte values that other peers own.",
+        method: "50 callers set 100-byte values that other peers own. Only PeerCache encrypts its traffic. `redis SET` has no replica.",
         rows: [
             Row("1 copy", "copies.1.1.set.50.throughput", against: redis),
             Row("2 copies, the default", "copies.2.1.set.50.throughput", against: redis),
-            Row("3 copies, acknowledged by 2", "copies.3.2.set.50.throughput", against: ["redis SET and WAIT"]),
+            Row("3 copies, acknowledged by 2, as for sessions", "copies.3.2.set.50.throughput", against: ["redis SET and WAIT"]),
             Row("Strict cache", "rpc.set.50.global.throughput", in: "strict", against: ["redis SET and WAIT"]),
+        ]
+    )
+
+    private static let codecs = Question(
+        title: "How fast does MessagePack decode?",
+        method: "The `.messagePack` codec and Foundation's `JSONDecoder` decode the same `Codable` value.",
+        rows: [
+            Row("The shop's product", "codecs.shop.msgpack.decode", against: ["JSONDecoder"]),
+            Row("A user with seven fields", "codecs.user.msgpack.decode", against: ["JSONDecoder"]),
+            Row("A page with twelve reviews", "codecs.product.msgpack.decode", against: ["JSONDecoder"]),
+            Row("A list of 100 records", "codecs.rows.msgpack.decode", against: ["JSONDecoder"]),
         ]
     )
 
     private static let features = Question(
         title: "What do rate limits, channels and dependencies cost?",
-        method: "For the dependencies, five peers invalidate 5,000 keys per second in a cache from which another cache is built.",
+        method: "For the dependencies, five peers invalidate 500 keys per second in a cache from which another cache is built.",
         rows: [
             Row("Rate limiter, 50 callers", "limits.take.50.throughput", against: redis),
             Row("A message reaches nine other instances, median", "channels.all.p50"),
@@ -155,7 +196,7 @@ extension Question {
         title: "How fast is the Redis port?",
         method: "`redis-benchmark` connects to one peer. In a cluster of three, that peer forwards two thirds of the commands.",
         rows: [("1 peer", 1), ("3 peers", 3)].flatMap { title, peers in
-            ["GET", "SET", "GET pipelined"].map { Row("\(title): \($0)", "redis.\(peers).\($0).throughput", against: redis) }
+            RedisCommand.basicCommands.map { Row("\(title): \($0)", "redis.\(peers).\($0).throughput", against: redis) }
         }
     )
 
@@ -196,6 +237,28 @@ extension Question {
         }
     )
 
+    private static let handoff = Question(
+        title: "What does a rolling deploy cost without requests?",
+        method: """
+            Four processes with 256 MiB each store two copies of the data, and are replaced one at a time. Traffic and CPU time are sums \
+            over all processes. The minimum is the keys and values that must move if the placement is even. The limit is the manual's \
+            rule for containers.
+            """,
+        rows: [0, 25, 250].flatMap(handoffRows) + [
+            Row("Full stores and near caches, 64 MiB each: peak memory", "handoff.full.peak", against: ["recommended"])
+        ]
+    )
+
+    private static func handoffRows(megabytes: Int) -> [Row] {
+        let title = megabytes == 0 ? "No data" : "\(megabytes) MB"
+        return [
+            Row("\(title): traffic", "handoff.\(megabytes).sent", against: ["minimum"]),
+            Row("\(title): duration", "handoff.\(megabytes).time"),
+            Row("\(title): CPU time", "handoff.\(megabytes).cpu"),
+            Row("\(title): peak memory of a process", "handoff.\(megabytes).peak", against: ["recommended"]),
+        ]
+    }
+
     private static let failures = Question(
         title: "How soon is a failure detected?",
         method: "The first row uses real processes. The others are simulated in virtual time.",
@@ -208,9 +271,10 @@ extension Question {
 
     private static let size = Question(
         title: "What does a larger cluster cost?",
-        method: "Each idle peer is a process of its own.",
+        method: "Each peer is a process of its own. The CPU time of a join is the sum over all peers, beyond what they use when idle.",
         rows: [
             Row("CPU of an idle peer, among 16", "size.16.idle.cpu"), Row("Traffic of an idle peer, among 16", "size.16.idle.sent"),
+            Row("CPU time of one join, among 16 peers without data", "join.16.cpu"),
             Row("Computing the placement for 128 peers", "size.placement.128"),
             Row("Computing the placement for 1,000 peers", "size.placement.1000"),
         ]

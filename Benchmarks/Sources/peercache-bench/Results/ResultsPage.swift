@@ -13,7 +13,9 @@ struct ResultsPage {
     func answers(to question: Question) -> [Answer] {
         question.rows.compactMap { row in
             let records = results.first { $0.heading.comparison == row.comparison }?.records.filter { $0.metric == row.metric } ?? []
-            let others = row.others.compactMap { name in records.first { $0.peer?.hasPrefix(name) == true } }
+            let others = row.others.compactMap { name in
+                records.first { $0.peer == name } ?? records.first { $0.peer?.hasPrefix(name) == true }
+            }
             return (others.first ?? records.first).map { Answer(row: row, own: $0, others: others) }
         }
     }

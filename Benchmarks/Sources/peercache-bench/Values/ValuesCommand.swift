@@ -9,7 +9,7 @@ struct ValuesCommand: AsyncParsableCommand {
         commandName: "values",
         abstract: "Measures remote gets of 100 bytes to 4 MiB, and small gets during large ones, compared with Redis.",
         discussion: """
-            throughput: megabytes of values per second (1 MB = 1,000,000 bytes).
+            throughput: megabytes of values per second (1 MB = 1,000,000 bytes). Neither system encrypts its traffic.
 
             beside: one caller gets 100-byte values while others get the largest size. For Redis, two redis-benchmark processes run at \
             once.
@@ -59,7 +59,7 @@ struct ValuesCommand: AsyncParsableCommand {
                 servers[size] = try RedisRun(keys: Self.keys(size), valueBytes: size)
             }
         }
-        let cluster = try RpcCluster(loops: 1, memoryMegabytes: 2048)
+        let cluster = try RpcCluster(loops: 1, isSecured: false, memoryMegabytes: 2048)
         var measurements = Measurements()
         do {
             try await cluster.fill(keys: Self.keysMax + 100, value: ByteBuffer())
