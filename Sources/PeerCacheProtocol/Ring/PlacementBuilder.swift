@@ -42,6 +42,8 @@ struct PlacementBuilder: ~Copyable {
     private let preferences: SlotPreferences
     /// The table under construction. It has the same layout as `table`, but its elements are indices into `peers`.
     private let assignments: UnsafeMutableBufferPointer<UInt16>
+    /// For each slot, the first position in its preference list that is worth examining. The earlier peers already have lower ranks.
+    private let firstCandidates: UnsafeMutableBufferPointer<Int>
     // With the thread sanitizer, Swift 6.3.1 crashes on `buffer[i] += 1` unless these two buffers are declared with `var`.
     /// The number of slots that each peer has at the current rank.
     private var loads: UnsafeMutableBufferPointer<Int>
@@ -69,6 +71,7 @@ struct PlacementBuilder: ~Copyable {
         ownedSlotCounts = Array(repeating: 0, count: members.count)
         preferences = SlotPreferences(peers: peers.map { (members[Int($0.member)].id, $0.weight) })
         assignments = .allocate(repeating: 0, count: Slot.count * self.ranks)
+        firstCandidates = .allocate(repeating: 0, count: Slot.count)
         loads = .allocate(repeating: 0, count: peers.count)
         peersWithRoomByZone = .allocate(repeating: 0, count: zoneCount)
     }
@@ -76,6 +79,7 @@ struct PlacementBuilder: ~Copyable {
     deinit {
         peers.deallocate()
         assignments.deallocate()
+        firstCandidates.deallocate()
         loads.deallocate()
         peersWithRoomByZone.deallocate()
     }
@@ -112,6 +116,9 @@ struct PlacementBuilder: ~Copyable {
 
     /// Computes ``table`` and ``ownedSlotCounts``.
     mutating func run() {
+        for slot in 0..<Slot.count {
+            firstCandidates[slot] = preferences.range(of: slot).lowerBound
+        }
         for rank in 0..<ranks {
             assignSlots(at: rank)
             if rank == 0 {
@@ -141,9 +148,24 @@ struct PlacementBuilder: ~Copyable {
         swapBudget = Self.swapBudgetMax
 
         for slot in 0..<Slot.count {
-            let peer = choose(slot, rank)
+            if rank > 0 {
+                skipCandidate(Int(assignments[slot * ranks + rank - 1]), of: slot)
+            }
+            let peer = firstChoice(slot, rank) ?? choose(slot, rank)
             assignments[slot * ranks + rank] = UInt16(truncatingIfNeeded: peer)
             addLoad(peer)
+        }
+    }
+
+    private func candidates(of slot: Int) -> Range<Int> {
+        firstCandidates[slot]..<preferences.range(of: slot).upperBound
+    }
+
+    /// Stops examining a peer whose rank in the slot is final, if it is the first candidate. It usually is.
+    private func skipCandidate(_ peer: Int, of slot: Int) {
+        let candidates = candidates(of: slot)
+        if !candidates.isEmpty, preferences.peer(at: candidates.lowerBound) == peer {
+            firstCandidates[slot] = candidates.lowerBound + 1
         }
     }
 
@@ -181,6 +203,13 @@ struct PlacementBuilder: ~Copyable {
         return true
     }
 
+    /// Returns the first candidate, if ``choose(_:_:)`` would pick it. This decides nearly all slots.
+    private func firstChoice(_ slot: Int, _ rank: Int) -> Int? {
+        guard let position = candidates(of: slot).first else { return nil }
+        let peer = preferences.peer(at: position)
+        return hasRoom(peer) && isEligible(peer, slot, rank) ? peer : nil
+    }
+
     private mutating func choose(_ slot: Int, _ rank: Int) -> Int {
         if hasEligiblePeerWithRoom(slot, rank) {
             if let peer = nearestWithRoom(slot, rank) {
@@ -196,7 +225,7 @@ struct PlacementBuilder: ~Copyable {
         }
 
         // No eligible peer has room, so exceed the load bound.
-        for position in preferences.range(of: slot) {
+        for position in candidates(of: slot) {
             let peer = preferences.peer(at: position)
             if isEligible(peer, slot, rank) {
                 return peer
@@ -207,7 +236,7 @@ struct PlacementBuilder: ~Copyable {
     }
 
     private func nearestWithRoom(_ slot: Int, _ rank: Int) -> Int? {
-        for position in preferences.range(of: slot) {
+        for position in candidates(of: slot) {
             let peer = preferences.peer(at: position)
             if hasRoom(peer), isEligible(peer, slot, rank) {
                 return peer

@@ -22,35 +22,36 @@ struct SlotPreferences: ~Copyable {
     private static let peerBits: UInt64 = 16
     private static let peerMask: UInt64 = 0xFFFF
 
+    /// The first band of distances has about one visit for this many slots. See ``fill(from:totalWeight:)``.
+    private static let slotsPerVisitInBand: UInt64 = 8
+    /// Visits become rarer with distance, so each band is widened by its distance divided by this number.
+    private static let bandGrowthDivisor: UInt64 = 64
+
     /// - Parameter peers: The IDs and weights (1...1,000) of at most 65,536 peers. The lists refer to them by position.
     init(peers: [(id: PeerID, weight: Int)]) {
-        let maxDistance = Self.maxDistance(of: peers)
-        // On average, each slot gets `depth` visits. Rounding can add one visit per peer, so allow two to be safe.
-        let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
-        let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
-        let slots = UnsafeMutableBufferPointer<UInt16>.allocate(capacity: visitsMax)
-        defer {
-            unsorted.deallocate()
-            slots.deallocate()
-        }
+        let totalWeight = UInt64(max(peers.reduce(0) { $0 + $1.weight }, 1))
+        // The peers stop visiting slots when the lists have `depth` peers on average.
+        let maxDistance = peers.count > Self.depth ? SlotVisits.unit * UInt64(Self.depth) / totalWeight : .max
+        let walks = peers.map { SlotVisits(id: $0.id, weight: $0.weight, maxDistance: maxDistance) }
 
-        // Generate the visits, and count those of each slot in the following element of `starts`.
+        // Count the visits of each slot in the following element of `starts`, and then turn the counts into indices.
         starts = .allocate(repeating: 0, count: Slot.count + 1)
-        var count = 0
-        for (index, peer) in peers.enumerated() {
-            var walk = SlotVisits(id: peer.id, weight: peer.weight)
-            while walk.count < Slot.count, walk.reached < maxDistance, count < visitsMax {
-                let visit = walk.next()
-                let packed = (visit.distance << Self.peerBits) | UInt64(index)
-                unsorted.initializeElement(at: count, to: packed)
-                slots.initializeElement(at: count, to: UInt16(truncatingIfNeeded: visit.slot))
-                starts[visit.slot + 1] += 1
-                count += 1
+        if peers.count > Self.depth {
+            for var walk in walks {
+                while !walk.isFinished {
+                    let slot = walk.next().slot
+                    starts[slot + 1] += 1
+                }
             }
+        } else {
+            starts[1...].update(repeating: peers.count)
+        }
+        for slot in 0..<Slot.count {
+            starts[slot + 1] += starts[slot]
         }
 
-        visits = .allocate(repeating: 0, count: count)
-        groupBySlot(unsorted, slots: slots)
+        visits = .allocate(capacity: starts[Slot.count])
+        fill(from: walks, totalWeight: totalWeight)
         for slot in 0..<Slot.count {
             sortByDistance(from: starts[slot], to: starts[slot + 1])
         }
@@ -61,30 +62,28 @@ struct SlotPreferences: ~Copyable {
         starts.deallocate()
     }
 
-    /// Returns the distance at which the peers stop visiting slots, because the lists then have `depth` peers on average.
-    private static func maxDistance(of peers: [(id: PeerID, weight: Int)]) -> UInt64 {
-        guard peers.count > depth else { return .max }
-        let totalWeight = peers.reduce(0) { sum, peer in sum + peer.weight }
-        return SlotVisits.unit * UInt64(depth) / UInt64(max(totalWeight, 1))
-    }
+    /// Appends each visit to its slot's list. All peers advance together through narrow bands of distance, so the lists are nearly sorted.
+    /// The width of the bands affects only the speed.
+    private func fill(from walks: [SlotVisits], totalWeight: UInt64) {
+        let ends = UnsafeMutableBufferPointer<Int>.allocate(copying: Array(starts))
+        defer { ends.deallocate() }
 
-    /// Fills `visits` with a counting sort, and turns the counts in `starts` into indices.
-    /// - Parameter slots: The slot of each visit in `unsorted`.
-    private func groupBySlot(_ unsorted: UnsafeMutableBufferPointer<UInt64>, slots: UnsafeMutableBufferPointer<UInt16>) {
-        for slot in 0..<Slot.count {
-            starts[slot + 1] += starts[slot]
+        let firstBand = SlotVisits.unit / (totalWeight * Self.slotsPerVisitInBand)
+        var walks = walks
+        var bandEnd: UInt64 = 0
+        while !walks.allSatisfy({ $0.isFinished }) {
+            bandEnd += firstBand + bandEnd / Self.bandGrowthDivisor
+            for peer in walks.indices {
+                var walk = walks[peer]
+                while walk.reached < bandEnd, !walk.isFinished {
+                    let visit = walk.next()
+                    let end = ends[visit.slot]
+                    visits.initializeElement(at: end, to: (visit.distance << Self.peerBits) | UInt64(peer))
+                    ends[visit.slot] = end + 1
+                }
+                walks[peer] = walk
+            }
         }
-        for visit in 0..<visits.count {
-            let slot = Int(slots[visit])
-            visits[starts[slot]] = unsorted[visit]
-            starts[slot] += 1
-        }
-
-        // Each start has now advanced to the start of the next slot, so shift them back.
-        for slot in stride(from: Slot.count, to: 0, by: -1) {
-            starts[slot] = starts[slot - 1]
-        }
-        starts[0] = 0
     }
 
     /// Sorts one slot's visits. The lists are short, so this is an insertion sort.

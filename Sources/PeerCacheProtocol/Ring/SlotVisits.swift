@@ -23,10 +23,11 @@ struct SlotVisits {
     private static let jitterBits: UInt32 = 16
 
     /// The number of visits so far, in `0...16_384`.
-    private(set) var count = 0
+    private var count = 0
     /// A lower bound on the distance of all later visits.
     private(set) var reached: UInt64 = 0
-    private let weight: UInt64
+    private let weight: Int
+    private let maxDistance: UInt64
     private let firstPermutation: Permutation
     private let secondPermutation: Permutation
     private let thirdPermutation: Permutation
@@ -36,8 +37,9 @@ struct SlotVisits {
     /// The mean distance for a peer of weight 1. The largest distance is about 10.3 times the mean, so distances need 48 bits.
     static let unit: UInt64 = 1 << 44
 
-    init(id: PeerID, weight: Int) {
-        self.weight = UInt64(min(max(weight, 1), MemberLimits.weightMax))
+    init(id: PeerID, weight: Int, maxDistance: UInt64) {
+        self.maxDistance = maxDistance
+        self.weight = min(max(weight, 1), MemberLimits.weightMax)
 
         let idBytes = (id.high.littleEndian, id.low.littleEndian)
         func hashOfID(seed: UInt64) -> UInt64 {
@@ -52,6 +54,8 @@ struct SlotVisits {
         jitterStep = UInt32(truncatingIfNeeded: jitterHash >> 32) | 1
     }
 
+    var isFinished: Bool { count == Slot.count || reached >= maxDistance }
+
     /// Returns the next slot and its distance. Do not call this more than 16,384 times.
     mutating func next() -> (slot: Int, distance: UInt64) {
         // Each step (odd multiplication, addition, xor-shift) permutes the 14-bit numbers, so no slot is visited twice.
@@ -62,8 +66,9 @@ struct SlotVisits {
         slot = thirdPermutation.apply(to: slot)
 
         // Among `n` exponential variables with rate `w`, the expected gap before the `k`-th smallest is `1 / (w * (n - k))`.
-        let unvisitedCount = UInt64(max(1, Slot.count - count))
-        let gap = Self.unit / (weight &* unvisitedCount)
+        let unvisitedCount = max(1, Slot.count - count)
+        // This equals an integer division, because the dividend is below 2^53. On many processors, it is several times faster.
+        let gap = UInt64(Int(Double(Self.unit) / Double(weight &* unvisitedCount)))
 
         jitter = jitter &+ jitterStep
         let fractionOfGap = UInt64(jitter >> (32 - Self.jitterBits))
