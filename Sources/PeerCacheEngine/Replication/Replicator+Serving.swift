@@ -1,5 +1,8 @@
 /// Serves replication requests from other peers. It uses tasks, because waiting for the replicator's lock could stall an event loop.
 extension Replicator {
+    /// How long a report request may wait for a placement that this peer is about to adopt.
+    private static let placementWaitMax = TimeSpan.milliseconds(100)
+
     func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
         let reply = message.reply
         do throws(WireError) {
@@ -31,13 +34,25 @@ extension Replicator {
         let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body)
         let requester = message.reply.connection.peer
         let deadline = message.deadline
-        respondInTask(message.reply, callers: callers) { [self] in
+        let reply = message.reply
+        @Sendable func makeBody() -> [UInt8]? {
             guard cluster.routing.digest == placement else { return nil }
             if isMissed {
                 handle(.missed(slots, reportedBy: requester))
             }
             guard let report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
             return slotExchange.encode(report)
+        }
+
+        let currentDigest = cluster.routing.digest
+        guard currentDigest != placement, cluster.lifecycle.transport?.view?.digest == placement else {
+            respondInTask(reply, callers: callers, makeBody: makeBody)
+            return
+        }
+        // This peer is still building the placement. A refusal would cost the requester a delay and a needless exchange of member lists.
+        callers.start(reply) { [self] in
+            _ = await cluster.table.waitForChange(of: currentDigest, deadline: ClusterClock.monotonicNow + Self.placementWaitMax)
+            respond(with: makeBody(), reply)
         }
     }
 
@@ -76,12 +91,16 @@ extension Replicator {
 
     /// - Parameter makeBody: Returns the body of the response. If it returns `nil`, the request is refused and its sender asks again later.
     private func respondInTask(_ reply: Reply, callers: RemoteCallers, makeBody: @escaping @Sendable () -> [UInt8]?) {
-        callers.offload(reply.connection) { [cluster] in
-            if let body = makeBody() {
-                reply.send(.body(ByteBuffer(bytes: body)))
-            } else {
-                reply.send(cluster.notOwner)
-            }
+        callers.offload(reply.connection) { [self] in
+            respond(with: makeBody(), reply)
+        }
+    }
+
+    private func respond(with body: [UInt8]?, _ reply: Reply) {
+        if let body {
+            reply.send(.body(ByteBuffer(bytes: body)))
+        } else {
+            reply.send(cluster.notOwner)
         }
     }
 

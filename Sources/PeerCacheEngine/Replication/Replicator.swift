@@ -5,6 +5,8 @@ package final class Replicator: Sendable {
         package var machine: ReplicaMachine
         /// The slots that the store has to keep for strict caches, as set by the `VoterDriver`. Iteration order is irrelevant.
         package var voterSlots: [QuorumSizes: SlotSet] = [:]
+        /// The timer for the machine's next deadline.
+        var timer: (task: UInt64, firesAt: MonotonicTime)?
     }
 
     /// Inputs from event loops, which must not wait for the machine's lock.
@@ -18,7 +20,8 @@ package final class Replicator: Sendable {
         var isWakeUpScheduled = false
     }
 
-    private static let busyTickInterval = Duration.milliseconds(10)
+    /// The shortest delay of a timer. Deadlines that are closer together than this share a tick.
+    private static let timerResolution = TimeSpan.milliseconds(10)
 
     package let state: Lock<State>
     /// The number of reads that were forwarded to another member during a takeover and are waiting for its response.
@@ -163,7 +166,9 @@ package final class Replicator: Sendable {
             markMisses(&state)
             var effects: [ReplicaMachine.Effect] = []
             lease.reportChanges { effects += step($0, &state) }
-            return effects + step(input, &state)
+            effects += step(input, &state)
+            armTimer(&state)
+            return effects
         }
         cluster.changes.notify()
         return effects
@@ -182,6 +187,7 @@ package final class Replicator: Sendable {
             var effects: [ReplicaMachine.Effect] = []
             let response = state.machine.answer(to: slots, of: requester, isEmpty: store.isEmpty, into: &effects)
             apply(effects, state)
+            armTimer(&state)
             return response
         }
         send(calls)
@@ -191,10 +197,26 @@ package final class Replicator: Sendable {
     package func run() async {
         while !Task.isCancelled {
             tick()
-
-            let isBusy = state.withLock { $0.machine.isBusy }
-            try? await ClusterClock.sleep(for: isBusy ? Self.busyTickInterval : ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
         }
+    }
+
+    /// Makes sure that the machine gets a tick at its next deadline. If no task can start, the periodic tick takes the timer's place.
+    private func armTimer(_ state: inout State) {
+        guard let deadline = state.machine.nextDeadline else { return }
+        let now = ClusterClock.monotonicNow
+        let firesAt = max(deadline.monotonic, now + Self.timerResolution)
+        if let timer = state.timer {
+            guard firesAt < timer.firesAt else { return }
+            cluster.tasks.cancel(timer.task)
+        }
+        let task = cluster.tasks.start {
+            try? await ClusterClock.sleep(for: (firesAt - now).duration)
+            guard !Task.isCancelled else { return }
+            self.state.withLock { $0.timer = nil }
+            self.tick()
+        }
+        state.timer = task.map { ($0, firesAt) }
     }
 
     private func tick() {

@@ -26,6 +26,7 @@ extension ReplicaMachine {
         var hasReported = false
         /// The bucket at which the first slot continues.
         var nextBucket = 0
+        var slotsPerPull = PullRequest.slotsMax
         var call: CallID?
         var retryAt = Instant.zero
     }
@@ -89,7 +90,7 @@ extension ReplicaMachine {
                 let id = send(.report(source.slots, placement: placement.digest), to: peer, as: .reportAhead(peer), &effects)
                 copyAhead.sources[peer]?.call = id
             } else if transferBudget > 0 {
-                let request = PullRequest(slots: source.slots.first(PullRequest.slotsMax), bucket: source.nextBucket)
+                let request = PullRequest(slots: source.slots.first(source.slotsPerPull), bucket: source.nextBucket)
                 pullAhead(request, from: peer, &effects)
             }
         }
@@ -137,6 +138,7 @@ extension ReplicaMachine {
             effects.append(.store(slot, .endReplacement))
         }
         source.nextBucket = progress.nextBucket
+        source.slotsPerPull = progress.slotsPerPull(after: request, limitedTo: source.slotsPerPull)
         source.call = nil
         copyAhead.sources[peer] = source
     }

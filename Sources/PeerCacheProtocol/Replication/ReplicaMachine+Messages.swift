@@ -55,7 +55,8 @@ extension ReplicaMachine {
     package enum Effect: Hashable, Sendable {
         case store(Slot, StoreChange)
         case publish(Slot, SlotAvailability)
-        case call(CallID, Request, to: PeerID)
+        /// This is indirect, because a placement change produces thousands of the other effects, which are much smaller.
+        indirect case call(CallID, Request, to: PeerID)
         /// Exchange member lists with this peer.
         case synchronize(PeerID)
         /// Repeat this process's invalidations, because this peer has met a group that has been separate since this time.

@@ -49,6 +49,7 @@ extension ReplicaMachine {
             }
         }
         awaitOwner(of: replicated, &effects)
+        postponeReleasePolls(after: change.old)
 
         // A member that started before this peer's group was founded may belong to an older group, whose copies win a merge. Stop serving
         // until that member has reported its copies. Otherwise this peer could serve values that the merge is about to replace.
@@ -80,6 +81,11 @@ extension ReplicaMachine {
     private mutating func move(_ slot: Slot, for change: borrowing PlacementChange, _ effects: inout [Effect]) -> Bool {
         let oldRank = states[slot].rank
         let newRank = change.new.rank(of: change.ownIndex, in: slot)
+        // In a large cluster, this peer has no part in most slots.
+        if newRank >= maxCopies, newRank != Rank.owner, states[slot].isUnused {
+            states[slot].rank = newRank
+            return false
+        }
         let oldOwner = change.old.owner(of: slot)
         let hasNewOwner = oldOwner != change.new.owner(of: slot)
         let hadCopy = states[slot].copy != nil

@@ -34,6 +34,21 @@ extension ReplicaMachine {
         startPolling(target, about: slot)
     }
 
+    /// Delays the first poll of an owner if its only purpose is to release entries. A join displaces replicas of nearly every pair of members.
+    /// Sent at once, their polls would compete with the takeover, and many would arrive before the placement does.
+    mutating func postponeReleasePolls(after old: Placement) {
+        let dueAt = now + configuration.ownerPollInterval
+        for (member, poll) in polls {
+            let onlyReleases = poll.slots.slots.allSatisfy { slot in
+                guard let copy = states[slot].copy, !states[slot].needsTransfer else { return false }
+                return states[slot].rank > copy.rank && old.owner(of: slot) == member
+            }
+            if onlyReleases {
+                polls.change(member) { $0.dueAt = dueAt }
+            }
+        }
+    }
+
     private func polledMember(for slot: Slot) -> PeerID? {
         placement.lastPeer(of: slot, copies: Rank.fewestCopies(storedAt: states[slot].pollTarget.rank))
     }

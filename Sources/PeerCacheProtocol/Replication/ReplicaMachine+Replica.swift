@@ -20,10 +20,11 @@ extension ReplicaMachine {
     /// Handles a report that the owner serves the slot. This peer follows the owner, unless it must first wait for the new replicas.
     mutating func ownerIsServing(_ slot: Slot, owner: PeerID, copy remote: SlotCopy, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         handoffs.endOutgoing(slot)
-        if let own = states[slot].copy, let lost = cachesToHandOff(from: own, in: slot) {
+        let hasData = !remote.isEmpty || !isEmpty(slot)
+        if hasData, let own = states[slot].copy, let lost = cachesToHandOff(from: own, in: slot) {
             awaitReplicas(of: slot, keeping: lost, from: own, &effects)
         } else {
-            follow(remote, of: owner, in: slot, isEmpty: isEmpty, &effects)
+            follow(remote, of: owner, in: slot, hasData: hasData, &effects)
         }
     }
 
@@ -60,7 +61,8 @@ extension ReplicaMachine {
     }
 
     /// Syncs with an owner that now serves the slot. Discards the entries that this peer no longer replicates, and copies those it lacks.
-    private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
+    /// - Parameter hasData: Whether the owner or this peer has entries or watermarks in the slot.
+    private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, hasData: Bool, _ effects: inout [Effect]) {
         let rank = states[slot].rank
         // If this peer is no longer a replica of any cache, it can now discard the slot.
         guard var own = states[slot].copy, Rank.isStored(copies: maxCopies, at: rank) else {
@@ -82,8 +84,7 @@ extension ReplicaMachine {
         plan.result.previousTerm = remote.previousTerm
         let hasCurrentTerm = own.term != .zero && (own.term == remote.term || own.term == remote.previousTerm)
         let isInSync = hasCurrentTerm && !states[slot].needsTransfer
-        let hasNothingToCopy = isInSync || (remote.isEmpty && isEmpty(slot))
-        if !hasNothingToCopy {
+        if hasData, !isInSync {
             states[slot].needsTransfer = true
             enter(.copying, slot, &effects)
             plan.steps = [TransferPlan.Step(owner, .replace(keepingSince: now.reading))]

@@ -25,6 +25,8 @@ extension ReplicaMachine {
         var urgentCall: CallID?
         /// The first slot of the last urgent call.
         var urgentCursor = 0
+        /// The number of slots in the next background call.
+        var slotsPerPull = PullRequest.slotsMax
         var retryAt = Instant.zero
 
         var isIdle: Bool {
@@ -63,6 +65,13 @@ extension ReplicaMachine {
         let finishedSlotCount: Int
         /// The bucket at which the first unfinished slot continues.
         let nextBucket: Int
+
+        /// Returns the number of slots to request next. Each requested slot is prepared and checksummed, even if the batch has no room for it.
+        func slotsPerPull(after request: PullRequest, limitedTo limit: Int) -> Int {
+            let hadRoom = finishedSlotCount == request.slots.count
+            let expectedCount = hadRoom ? limit : finishedSlotCount
+            return min(expectedCount + expectedCount / 2 + 1, PullRequest.slotsMax)
+        }
 
         /// Returns `nil` if the pull failed, made no progress, or claims to have finished more slots than were requested.
         init?(of request: PullRequest, response: Response) {
@@ -153,7 +162,7 @@ extension ReplicaMachine {
             }
             if let source = sources[peer], source.backgroundCall == nil, transferBudget > 0 {
                 let waiting = source.owned.isEmpty ? source.replicated : source.owned
-                pull(waiting.first(PullRequest.slotsMax), from: peer, priority: .background, &effects)
+                pull(waiting.first(source.slotsPerPull), from: peer, priority: .background, &effects)
             }
         }
     }
@@ -212,6 +221,9 @@ extension ReplicaMachine {
         let retryAt = now + delay
         sources.change(peer) { source in
             source.endCall(id, priority: priority, retryAt: retryAt)
+            if let progress, priority == .background {
+                source.slotsPerPull = progress.slotsPerPull(after: request, limitedTo: source.slotsPerPull)
+            }
         }
 
         if case .noCopy = response {

@@ -156,19 +156,22 @@ package struct ReplicaMachine: Sendable {
         // copy when it learns that the owner is serving. Any writes that only the member has would then be lost.
         let hasReported = !newMembers.contains(requester)
         let reportedOrigin = leaseStatus == .lapsed ? .zero : origin
+        let requesterIndex = placement.index(of: requester)
         var report = SlotReport(origin: reportedOrigin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
-            // Skip the store lookup during a takeover, because polling replicas ignore this copy until the slot is served.
-            copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
-            copy.isServing = states[slot].phase == .owner && hasReported
-            copy.hasLaggingReplica = lagging.contains(slot)
             let isReplica = states[slot].rank != Rank.owner && states[slot].rank < maxCopies
             copy.isCatchingUp = isReplica && states[slot].needsTransfer
+            copy.isServing = states[slot].phase == .owner && hasReported
+            copy.hasLaggingReplica = lagging.contains(slot)
+
+            // Only a slot's owner plans with every copy. Other members wait for an owner to serve, or for a replica to catch up.
+            let isSource = states[slot].phase == .owner || placement.rank(of: requesterIndex, in: slot) == Rank.owner
+            guard isSource || copy.isCatchingUp else { return nil }
+            copy.isEmpty = isSource && isEmpty(slot)
             return copy
         }
 
         // If a slot's owner asks for a report, it is taking the slot over. Wait until that takeover has finished.
-        let requesterIndex = placement.index(of: requester)
         let ownedByRequester = slots.slots.filter { slot in
             states[slot].copy != nil && placement.rank(of: requesterIndex, in: slot) == Rank.owner
         }
@@ -281,12 +284,31 @@ package struct ReplicaMachine: Sendable {
     /// The number of slots in which a replica has missed a write and does not know it yet. A slot counts once for each such replica.
     package var dirtyCount: Int { unacknowledgedMisses.values.reduce(0) { $0 + $1.count } }
 
-    /// Whether the machine needs a tick every few milliseconds.
-    package var isBusy: Bool {
-        if takeover != nil, leaseStatus != .lapsed {
-            return true
+    /// The time at which a retry, a poll or a transfer next needs a tick. It is in the past while work is waiting for the transfer budget.
+    /// Comparisons and notices of missed writes are not included, because they run on the driver's periodic ticks.
+    package var nextDeadline: Instant? {
+        var deadlines: [Instant] = []
+        if let takeover, leaseStatus != .lapsed {
+            for case .due(let time) in takeover.pending.values {
+                deadlines.append(time)
+            }
+            if takeover.reportsDueAt > now {
+                deadlines.append(takeover.reportsDueAt)
+            }
         }
-        return !polls.isEmpty || !sources.isEmpty || !differingBuckets.isEmpty || !copyAhead.sources.isEmpty
+        for poll in polls.values where poll.call == nil {
+            deadlines.append(poll.dueAt)
+        }
+        for source in sources.values where source.backgroundCall == nil || source.retryAt > now {
+            deadlines.append(source.retryAt)
+        }
+        for source in copyAhead.sources.values where source.call == nil {
+            deadlines.append(source.retryAt)
+        }
+        if transferBudget <= 0, !differingBuckets.isEmpty {
+            deadlines.append(now)
+        }
+        return deadlines.min()
     }
 
     // MARK: Calls

@@ -66,7 +66,7 @@ package struct SlotCopy: Hashable, Sendable {
         }
     }
 
-    /// Hashes only the properties that usually tell copies apart, because each ``SlotReport`` hashes thousands of them.
+    /// Hashes only the properties that usually tell copies apart, because a takeover hashes thousands of them.
     package func hash(into hasher: inout Hasher) {
         hasher.combine(term)
         hasher.combine(rank)

@@ -13,17 +13,15 @@ package struct SlotReport: Hashable, Sendable {
 
     package init(origin: ClockReading, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
         self.origin = origin
-        var known: [SlotCopy: UInt16] = [:]  // Used only for lookups.
         for slot in slots.slots {
             guard let copy = copy(slot) else { continue }
             if positions.isEmpty {
                 positions = [UInt16](repeating: 0, count: Slot.count)
             }
-            if let position = known[copy] {
-                positions[slot.index] = position
+            if let known = copies.firstIndex(of: copy) {
+                positions[slot.index] = UInt16(known + 1)
             } else {
                 copies.append(copy)
-                known[copy] = UInt16(copies.count)
                 positions[slot.index] = UInt16(copies.count)
             }
         }
@@ -102,14 +100,16 @@ extension SlotReport {
             Self.encode(copy, into: &bytes)
         }
 
+        var records: [UInt16] = []
         var slot = 0
         while slot < positions.count {
             if positions[slot] != 0 {
-                bytes.append(littleEndian: UInt16(slot))
-                bytes.append(littleEndian: positions[slot])
+                records.append(UInt16(slot).littleEndian)
+                records.append(positions[slot].littleEndian)
             }
             slot += 1
         }
+        records.withUnsafeBytes { bytes.append(contentsOf: $0) }
         return bytes
     }
 

@@ -59,6 +59,9 @@ struct SlotState: Sendable {
     /// The availability that was last published to the driver. It starts as `owner`, so that a peer without a network serves every slot.
     var published = SlotAvailability.owner
 
+    /// Whether this peer has no copy, and the driver knows that.
+    var isUnused: Bool { phase == .absent && published == .unavailable }
+
     /// Whether this peer keeps some of the slot's entries only until the new owner and replicas have them.
     func isPendingHandoff(maxCopies: UInt8) -> Bool {
         guard case .awaitingOwner = phase else { return false }
