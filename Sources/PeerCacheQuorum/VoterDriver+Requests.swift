@@ -28,6 +28,8 @@ extension VoterDriver {
 
     /// Fetches one transfer batch, and applies it to the store.
     private func pull(_ request: PullRequest, for sizes: QuorumSizes, from other: PeerID) async -> VoterMachine.Response {
+        var request = request
+        request.skipped = replicator.slotExchange.skippedCaches(in: request.slots, quorumSizes: sizes)
         let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(request))
         let response = await cluster.call(other, message, timeout: Replicator.requestTimeout)
         guard case .body(let body) = response else { return .none }

@@ -27,6 +27,26 @@ extension Shard {
         return slots.watermark(bucket)
     }
 
+    /// Returns the buckets of a slot that have entries or a watermark.
+    func occupiedBuckets(of slot: Int) -> SlotBuckets {
+        var occupied = SlotBuckets()
+        var cursor: UInt32? = StoredHash.first(inSlot: slot)
+        while let start = cursor {
+            cursor = index.withHandles(ofSlot: slot, from: start) { handles in
+                for handle in handles {
+                    occupied.insert(StoredHash.bucket(of: entries[handle].hash))
+                }
+            }
+        }
+        guard !slots.hasNoWatermark(slot) else { return occupied }
+        for position in 0..<BucketIndex.perSlot {
+            if let bucket = BucketIndex(index: slot * BucketIndex.perSlot + position), slots.watermark(bucket) > .zero {
+                occupied.insert(bucket)
+            }
+        }
+        return occupied
+    }
+
     private func visit(
         _ entry: EntryRef,
         valueBytesMax: () -> Int,

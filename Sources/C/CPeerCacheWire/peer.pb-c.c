@@ -1712,7 +1712,7 @@ const ProtobufCMessageDescriptor peercache__cache_watermark__descriptor =
   (ProtobufCMessageInit) peercache__cache_watermark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[4] =
+static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[6] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1762,22 +1762,47 @@ static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[4] =
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    100,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Peercache__Pull, n_skipped_caches),
+    offsetof(Peercache__Pull, skipped_caches),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    101,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Peercache__Pull, n_skipped_positions),
+    offsetof(Peercache__Pull, skipped_positions),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const ProtobufCIntRange peercache__pull__number_ranges[2 + 1] =
+static const ProtobufCIntRange peercache__pull__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 71, 3 },
-  { 0, 4 }
+  { 100, 4 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor peercache__pull__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Pull),
-  4,
+  6,
   peercache__pull__field_descriptors,
   NULL, /* CODE_SIZE */
-  2,  peercache__pull__number_ranges,
+  3,  peercache__pull__number_ranges,
   (ProtobufCMessageInit) peercache__pull__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

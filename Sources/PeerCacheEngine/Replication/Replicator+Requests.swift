@@ -71,8 +71,10 @@ extension Replicator {
         call: ReplicaMachine.CallID
     ) async -> ReplicaMachine.Response {
         var modes = state.withLock { $0.machine.batchModes(of: call) }
-        let held = slotExchange.heldEntries(for: pull, modes: modes)
+        let exchange = makeSlotExchange(under: state.withLock { $0.machine.futurePlacement(of: call) })
         var pull = pull
+        pull.skipped = exchange.skippedCaches(in: pull.slots)
+        let held = exchange.heldEntries(for: pull, modes: modes)
         pull.checksums = held.checksums
 
         let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)

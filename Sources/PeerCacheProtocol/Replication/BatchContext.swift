@@ -83,9 +83,10 @@ package struct BatchContext {
     func sourceWatermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], limits: [CacheIndex: Stamp]) -> (CacheIndex) -> Stamp {
         let slot = Slot(containing: bucket.index)
         let bucketWatermark = bucket.watermark
+        guard bucketWatermark > .zero else { return { _ in .zero } }
         let cacheWatermarks = watermarks(bucket, caches)
-        return { cache in
-            guard bucketWatermark > .zero, isSourceAuthoritative(cache, slot) else { return .zero }
+        return { [isSourceAuthoritative] cache in
+            guard isSourceAuthoritative(cache, slot) else { return .zero }
             if let watermark = cacheWatermarks[cache] {
                 return watermark
             }
@@ -106,7 +107,7 @@ package struct BatchContext {
     /// Returns the bucket's entries that this peer should store, oldest first. An entry may expire or be evicted as soon as it is stored,
     /// which raises the watermark. If older entries came after it, the watermark would reject them.
     func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], rejectedCount: inout Int) -> [BatchEntry] {
-        let oldestFirst = bucket.entries.sorted { $0.stamp < $1.stamp }
+        let oldestFirst = bucket.entries.count > 1 ? bucket.entries.sorted { $0.stamp < $1.stamp } : bucket.entries
         return oldestFirst.compactMap { entry in
             guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
             let id = KeyID(hash: hash(cache, entry.key), cache: cache)

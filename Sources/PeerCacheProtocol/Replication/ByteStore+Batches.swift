@@ -9,6 +9,20 @@ extension ByteStore {
         var nextBucket = 0
     }
 
+    /// Describes which entries of the requested buckets belong in a batch.
+    private struct Selection {
+        let now: Tick
+        let withExpired: Bool
+        let since: ClockReading
+        let skipped: SkippedCaches
+        /// The position in the request of the slot that is being read.
+        var position = 0
+
+        func isSkipped(_ cache: CacheIndex) -> Bool {
+            skipped.contains(cache, at: position)
+        }
+    }
+
     /// Builds the batch for a pull request, reading each bucket atomically. The batch ends before the first slot that this store lacks.
     /// Returns `nil` if the store lacks the first requested slot.
     /// - Parameters:
@@ -20,11 +34,13 @@ extension ByteStore {
         now: Tick,
         withExpired: Bool = false,
         since: ClockReading = .zero,
+        skipped: SkippedCaches = SkippedCaches(),
         isStrict: (CacheIndex) -> Bool = { _ in false },
         name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
         var batch = BatchBuilder()
-        let end = fill(&batch, request, now: now, withExpired: withExpired, since: since, isStrict: isStrict, name: name)
+        let selection = Selection(now: now, withExpired: withExpired, since: since, skipped: skipped)
+        let end = fill(&batch, request, selection, isStrict: isStrict, name: name)
         guard let end else { return nil }
 
         // Read the per-cache watermarks last, so that they cover any entry that was dropped while the batch was being built. The watermarks
@@ -54,24 +70,27 @@ extension ByteStore {
     private func fill(
         _ batch: inout BatchBuilder,
         _ request: PullRequest,
-        now: Tick,
-        withExpired: Bool,
-        since: ClockReading,
+        _ selection: Selection,
         isStrict: (CacheIndex) -> Bool,
         name: (CacheIndex) -> [UInt8]
     ) -> BatchEnd? {
+        var selection = selection
         var bucket = request.bucket
         var checksums = request.checksums[...]
         for (position, slot) in request.slots.enumerated() {
+            selection.position = position
+            guard let occupied = occupiedBuckets(of: slot) else {
+                return position == 0 ? nil : BatchEnd(finishedSlotCount: position)
+            }
             while bucket < BucketIndex.perSlot {
                 let isPastChecksums = checksums.isEmpty && !request.checksums.isEmpty
                 if batch.isFull || isPastChecksums {
                     return BatchEnd(finishedSlotCount: position, nextBucket: bucket)
                 }
-                if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
-                    let checksum = checksums.popFirst() ?? HeldEntries.noChecksum
-                    let isUnchanged = add(index, to: &batch, ifMatching: checksum, now: now, isStrict: isStrict, name: name)
-                    let isStored = isUnchanged || add(index, to: &batch, now: now, withExpired: withExpired, since: since, name: name)
+                let checksum = checksums.popFirst() ?? HeldEntries.noChecksum
+                if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket), occupied.contains(index) {
+                    let isUnchanged = add(index, to: &batch, ifMatching: checksum, selection, isStrict: isStrict, name: name)
+                    let isStored = isUnchanged || add(index, to: &batch, selection, name: name)
                     guard isStored else {
                         return position == 0 ? nil : BatchEnd(finishedSlotCount: position)
                     }
@@ -91,7 +110,7 @@ extension ByteStore {
         _ bucket: BucketIndex,
         to batch: inout BatchBuilder,
         ifMatching expected: UInt64,
-        now: Tick,
+        _ selection: Selection,
         isStrict: (CacheIndex) -> Bool,
         name: (CacheIndex) -> [UInt8]
     ) -> Bool {
@@ -100,12 +119,12 @@ extension ByteStore {
         var cacheWatermarks: [(CacheIndex, Stamp)] = []
         let bucketWatermark = readBucket(
             bucket,
-            now: now,
+            now: selection.now,
             withExpired: true,
             valueBytesMax: { 0 },
             cacheWatermark: { cache, stamp in cacheWatermarks.append((cache, stamp)) }
         ) { id, key, info, _ in
-            if !isStrict(id.cache) {
+            if !isStrict(id.cache), !selection.isSkipped(id.cache) {
                 checksum &+= HeldEntries.checksum(of: id, key, info)
             }
         }
@@ -119,20 +138,20 @@ extension ByteStore {
     private func add(
         _ bucket: BucketIndex,
         to batch: inout BatchBuilder,
-        now: Tick,
-        withExpired: Bool,
-        since: ClockReading,
+        _ selection: Selection,
         name: (CacheIndex) -> [UInt8]
     ) -> Bool {
         var cacheWatermarks: [(CacheIndex, Stamp)] = []
         let bucketWatermark = readBucket(
             bucket,
-            now: now,
-            withExpired: withExpired,
+            now: selection.now,
+            withExpired: selection.withExpired,
             valueBytesMax: { batch.valueBytesMax },
             cacheWatermark: { cache, stamp in cacheWatermarks.append((cache, stamp)) }
         ) { id, key, info, value in
-            if info.stamp.clock >= since {
+            if selection.isSkipped(id.cache) {
+                batch.skipEntry()
+            } else if info.stamp.clock >= selection.since {
                 batch.add(cache: id.cache, key: key, content: value, info: info) { name(id.cache) }
             }
         }

@@ -12,8 +12,8 @@ extension ByteStore {
         let index: BucketIndex
         let mode: BatchMode
         var entries: [BatchEntry] = []
-        /// The stamps of the entries that the sender has omitted, because this peer had them. Used only for lookups.
-        var omittedStamps: [OwnedKey: Stamp] = [:]
+        /// The entries that the sender has omitted, because this peer had them.
+        var omitted: [LocalEntry] = []
         /// The sender's watermark for the whole bucket.
         var watermark = Stamp.zero
         /// Returns the sender's watermark for one cache in this bucket.
@@ -60,7 +60,7 @@ extension ByteStore {
                 index: bucket.index,
                 mode: mode,
                 entries: context.entries(bucket, caches, rejectedCount: &result.rejectedCount),
-                omittedStamps: bucket.isUnchanged ? held.stamps[bucket.index, default: [:]] : [:],
+                omitted: bucket.isUnchanged ? held.entries[bucket.index, default: []] : [],
                 watermark: bucket.watermark,
                 cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits)
             )
@@ -87,12 +87,13 @@ extension ByteStore {
         _ context: BatchContext
     ) {
         for (position, slot) in request.slots.enumerated() where position <= result.finishedSlotCount {
-            guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
+            guard let mode = modes[slot], mode.isReplacement, let occupied = occupiedBuckets(of: slot) else { continue }
             // The batch may cover only a part of its first and last slots.
             let firstBucket = position == 0 ? request.bucket : 0
             let endBucket = position == result.finishedSlotCount ? result.nextBucket : BucketIndex.perSlot
-            let covered = BucketIndex.all(of: slot).prefix(endBucket).dropFirst(firstBucket)
-            for bucket in covered where !listed.contains(bucket) {
+            for offset in stride(from: firstBucket, to: endBucket, by: 1) {
+                guard let bucket = BucketIndex(index: slot.index * BucketIndex.perSlot + offset) else { continue }
+                guard occupied.contains(bucket), !listed.contains(bucket) else { continue }
                 discardEntries(replacedBy: ReceivedBucket(index: bucket, mode: mode), isReloadable: isReloadable, context)
             }
         }
@@ -230,6 +231,7 @@ extension ByteStore {
             }
         }
 
+        guard bucket.watermark > .zero || !tombstones.isEmpty else { return }
         let pending = TransferBatchResult.PendingWatermark(
             bucket: bucket.index,
             stamp: bucket.watermark,
@@ -246,8 +248,7 @@ extension ByteStore {
     private func localEntries(of bucket: BucketIndex, _ context: BatchContext) -> [LocalEntry] {
         var local: [LocalEntry] = []
         _ = readBucket(bucket, now: context.now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-            let key = OwnedKey(cache: id.cache, bytes: Array(key))
-            local.append(LocalEntry(id: id, key: key, stamp: info.stamp, isRemoval: info.isTombstone && !info.isAbsence))
+            local.append(LocalEntry(id, key, info))
         }
         return local
     }
@@ -262,7 +263,8 @@ extension ByteStore {
         _ context: BatchContext
     ) -> [LocalEntry] {
         let local = localEntries(of: bucket.index, context)
-        guard !local.isEmpty else { return [] }
+        let isUnchanged = local.elementsEqual(bucket.omitted) { $0.stamp == $1.stamp && $0.key == $1.key }
+        guard !local.isEmpty, !isUnchanged else { return [] }
         let slot = Slot(containing: bucket.index)
         let source = sourceKeys(of: bucket)
 
@@ -324,7 +326,10 @@ extension ByteStore {
     }
 
     private func sourceKeys(of bucket: ReceivedBucket) -> SourceKeys {
-        var keys = SourceKeys(stamps: bucket.omittedStamps)
+        var keys = SourceKeys()
+        for entry in bucket.omitted {
+            keys.stamps[entry.key] = entry.stamp
+        }
         for received in bucket.entries {
             let entry = received.entry
             let key = received.ownedKey

@@ -11,30 +11,41 @@ package struct HeldEntries: Sendable {
 
     /// The checksums of the first requested buckets. The array is empty if this peer has nothing that the sender could omit.
     package private(set) var checksums: [UInt64] = []
-    private(set) var stamps: [BucketIndex: [OwnedKey: Stamp]] = [:]  // Used only for lookups.
+    private(set) var entries: [BucketIndex: [LocalEntry]] = [:]  // Used only for lookups.
 
     package init() {}
 
     /// Reads the requested buckets, until they have as many entries as a full batch.
-    package init(in store: ByteStore, for request: PullRequest, modes: [Slot: BatchMode], now: Tick, isStrict: (CacheIndex) -> Bool) {
+    package init(
+        in store: ByteStore,
+        for request: PullRequest,
+        modes: [Slot: BatchMode],
+        now: Tick,
+        skipped: SkippedCaches = SkippedCaches(),
+        isStrict: (CacheIndex) -> Bool
+    ) {
         var entryCount = 0
         for (position, slot) in request.slots.enumerated() where entryCount < BatchBuilder.entriesTarget {
             let firstBucket = position == 0 ? request.bucket : 0
-            guard case .replace = modes[slot], !store.isEmpty(slot) else {
+            guard case .replace = modes[slot], let occupied = store.occupiedBuckets(of: slot), !occupied.isEmpty else {
                 checksums += repeatElement(Self.noChecksum, count: BucketIndex.perSlot - firstBucket)
                 continue
             }
-            for bucket in BucketIndex.all(of: slot).dropFirst(firstBucket) where entryCount < BatchBuilder.entriesTarget {
+            for offset in firstBucket..<BucketIndex.perSlot where entryCount < BatchBuilder.entriesTarget {
+                guard let bucket = BucketIndex(index: slot.index * BucketIndex.perSlot + offset), occupied.contains(bucket) else {
+                    checksums.append(Self.noChecksum)
+                    continue
+                }
                 var checksum = Self.noChecksum
-                var bucketStamps: [OwnedKey: Stamp] = [:]
+                var bucketEntries: [LocalEntry] = []
                 _ = store.readBucket(bucket, now: now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-                    guard !isStrict(id.cache) else { return }
+                    guard !isStrict(id.cache), !skipped.contains(id.cache, at: position) else { return }
                     checksum &+= Self.checksum(of: id, key, info)
-                    bucketStamps[OwnedKey(cache: id.cache, bytes: Array(key))] = info.stamp
+                    bucketEntries.append(LocalEntry(id, key, info))
                 }
                 checksums.append(checksum)
-                stamps[bucket] = bucketStamps
-                entryCount += bucketStamps.count
+                entries[bucket] = bucketEntries
+                entryCount += bucketEntries.count
             }
         }
         if entryCount == 0 {

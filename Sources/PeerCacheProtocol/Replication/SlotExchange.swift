@@ -4,8 +4,8 @@ package import PeerCacheStore
 /// Performs the store operations behind slot reports, transfer batches, comparisons and repairs.
 ///
 /// The ``ReplicaMachine`` decides what to request, and the driver sends the bytes. This type does everything in between. The driver
-/// creates an instance for each message, from the peer's current state.
-package struct SlotExchange {
+/// creates an instance for each message, from the peer's current state. It is a class, because several closures capture it.
+package final class SlotExchange {
     /// The identity and replication options of one cache.
     package struct Cache {
         package let index: CacheIndex
@@ -40,8 +40,8 @@ package struct SlotExchange {
     private let placement: Placement
     private let ownIndex: Int?
     private let caches: [Cache]
-    private let byIndex: [CacheIndex: Cache]
-    private let byName: [[UInt8]: CacheIndex]  // Used only for lookups.
+    private var byIndex: [Cache?] = []
+    private lazy var byName = Dictionary(caches.map { ($0.name, $0.index) }) { first, _ in first }  // Used only for lookups.
     private let now: Tick
     private let accepts: (Stamp) -> Bool
 
@@ -53,17 +53,25 @@ package struct SlotExchange {
         self.now = now
         self.accepts = accepts
         ownIndex = placement.index(of: me)
-        byIndex = Dictionary(caches.map { ($0.index, $0) }) { first, _ in first }
-        byName = Dictionary(caches.map { ($0.name, $0.index) }) { first, _ in first }
+        for cache in caches.reversed() {
+            while byIndex.count <= cache.index.value {
+                byIndex.append(nil)
+            }
+            byIndex[Int(cache.index.value)] = cache
+        }
+    }
+
+    private subscript(cache: CacheIndex) -> Cache? {
+        cache.value < byIndex.count ? byIndex[Int(cache.value)] : nil
     }
 
     private func isReplica(_ member: Int?, _ cache: CacheIndex, _ slot: Slot) -> Bool {
-        guard let copies = byIndex[cache]?.copies else { return false }
+        guard let copies = self[cache]?.copies else { return false }
         return placement.rank(of: member, in: slot) < copies
     }
 
     private func isStrict(_ cache: CacheIndex) -> Bool {
-        byIndex[cache]?.quorumSizes != nil
+        self[cache]?.quorumSizes != nil
     }
 
     // MARK: Reports
@@ -89,33 +97,74 @@ package struct SlotExchange {
 
     /// Builds a transfer batch. Returns `nil` if the store does not have the first slot.
     package func transferBatch(_ request: PullRequest, withExpired: Bool, since: ClockReading = .zero) -> [UInt8]? {
-        store.transferBatch(request, now: now, withExpired: withExpired, since: since, isStrict: isStrict) { byIndex[$0]?.name ?? [] }
+        let skipped = SkippedCaches(of: request) { byName[$0] }
+        return store.transferBatch(request, now: now, withExpired: withExpired, since: since, skipped: skipped, isStrict: isStrict) {
+            self[$0]?.name ?? []
+        }
     }
 
     package func heldEntries(for request: PullRequest, modes: [Slot: BatchMode]) -> HeldEntries {
-        HeldEntries(in: store, for: request, modes: modes, now: now, isStrict: isStrict)
+        let skipped = SkippedCaches(of: request) { byName[$0] }
+        return HeldEntries(in: store, for: request, modes: modes, now: now, skipped: skipped, isStrict: isStrict)
     }
 
-    /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed.
+    /// Returns the caches whose entries this peer would discard from a batch of these slots.
+    /// - Parameter quorumSizes: Identifies the strict caches that the batch is for, or is `nil` for the primary-backup caches.
+    package func skippedCaches(in slots: [Slot], quorumSizes: QuorumSizes? = nil) -> [PullRequest.SkippedCache] {
+        let ranks = slots.map { placement.rank(of: ownIndex, in: $0) }
+        var skipped: [PullRequest.SkippedCache] = []
+        for cache in caches where skipped.count < PullRequest.skippedMax {
+            let positions = Self.skippedPositions(of: cache, ranks: ranks, quorumSizes: quorumSizes)
+            if positions != 0 {
+                skipped.append(PullRequest.SkippedCache(name: cache.name, positions: positions))
+            }
+        }
+        return skipped
+    }
+
+    private static func skippedPositions(of cache: Cache, ranks: [UInt8], quorumSizes: QuorumSizes?) -> UInt64 {
+        guard cache.quorumSizes == quorumSizes else { return .max }
+        // A voter's pull is not tied to a placement, so its ranks may change before the batch arrives.
+        guard quorumSizes == nil else { return 0 }
+        var positions: UInt64 = 0
+        for (position, rank) in ranks.enumerated() where !Rank.isStored(copies: cache.copies, at: rank) {
+            positions |= 1 << position
+        }
+        return positions
+    }
+
+    /// Whether this peer now needs entries that its request has skipped, because the placement or a cache's options have changed since.
+    private func needsSkippedEntries(of request: PullRequest, quorumSizes: QuorumSizes?) -> Bool {
+        let ranks = request.slots.map { placement.rank(of: ownIndex, in: $0) }
+        return request.skipped.contains { skipped in
+            guard let index = byName[skipped.name], let cache = self[index] else { return true }
+            let neededPositions = ~Self.skippedPositions(of: cache, ranks: ranks, quorumSizes: quorumSizes)
+            return skipped.positions & neededPositions != 0
+        }
+    }
+
+    /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed or must be requested again.
     package func apply(
         _ batch: UnsafeRawBufferPointer,
         request: PullRequest,
         modes: [Slot: BatchMode],
         held: HeldEntries = HeldEntries()
     ) -> TransferBatchResult? {
-        try? store.apply(
+        guard !needsSkippedEntries(of: request, quorumSizes: nil) else { return nil }
+        return try? store.apply(
             batch: batch,
             request: request,
             modes: modes,
             held: held,
-            isReloadable: { byIndex[$0]?.isReloadable ?? false },
+            isReloadable: { self[$0]?.isReloadable ?? false },
             context(for: .takeoverOrCopy)
         )
     }
 
-    /// Applies a batch to the strict caches that have these quorum sizes. Returns `nil` if the batch is malformed.
+    /// Applies a batch to the strict caches that have these quorum sizes. Returns `nil` if it is malformed or must be requested again.
     package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, quorumSizes: QuorumSizes) -> TransferBatchResult? {
-        try? store.merge(batch, request: request, isPossiblyStale: true, context(for: .voterMerge(quorumSizes)))
+        guard !needsSkippedEntries(of: request, quorumSizes: quorumSizes) else { return nil }
+        return try? store.merge(batch, request: request, isPossiblyStale: true, context(for: .voterMerge(quorumSizes)))
     }
 
     /// The reason why a batch is applied, which determines the caches that it affects.
@@ -136,22 +185,22 @@ package struct SlotExchange {
     private func context(for purpose: Purpose) -> BatchContext {
         let sizes = purpose.quorumSizes
         var context = BatchContext(
-            cache: { name in byName[Array(name)] },
+            cache: { name in self.byName[Array(name)] },
             isReplica: { index, slot in
-                let isAffected = purpose == .repair || byIndex[index]?.quorumSizes == sizes
-                return isAffected && isReplica(ownIndex, index, slot)
+                let isAffected = purpose == .repair || self[index]?.quorumSizes == sizes
+                return isAffected && self.isReplica(self.ownIndex, index, slot)
             },
             isSourceAuthoritative: { index, _ in
-                guard let cache = byIndex[index] else { return false }
+                guard let cache = self[index] else { return false }
                 return cache.quorumSizes == sizes
             },
-            hash: { index, key in byIndex[index]?.secret.hash(key) ?? 0 },
+            hash: { index, key in self[index]?.secret.hash(key) ?? 0 },
             accepts: accepts,
             now: now,
             evictsUnknownCaches: sizes != nil
         )
         context.isCovered = { index, coverage in
-            guard let cache = byIndex[index] else { return false }
+            guard let cache = self[index] else { return false }
             return coverage.includesCache(copies: cache.copies, ackedBy: cache.ackedBy)
         }
         context.isStrict = isStrict

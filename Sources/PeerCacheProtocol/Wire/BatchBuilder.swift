@@ -5,10 +5,11 @@ package import PeerCacheStore
 
 /// Builds the transfer batch for a `PullRequest` by adding whole buckets until the batch is full.
 package struct BatchBuilder: ~Copyable {
-    /// A batch accepts no more buckets after it reaches either of these targets. If it reaches the byte target in the middle of a bucket,
-    /// the receiver has to fetch that bucket's remaining values separately.
+    /// A batch accepts no more buckets after it reaches either of these targets.
     package static let bytesTarget = 64 * 1024
     package static let entriesTarget = 1_000
+    /// The last bucket may fill a batch up to this size. The receiver has to fetch that bucket's remaining values one by one.
+    private static let bytesMax = 2 * bytesTarget
     /// A value above this size is left out of the batch, and the receiver fetches it separately.
     package static let valueBytesMax = 16 * 1024
     /// The number of the field `TransferBatch.buckets` in `peer.proto`.
@@ -34,7 +35,7 @@ package struct BatchBuilder: ~Copyable {
     package var isFull: Bool { bytes.count >= Self.bytesTarget || entryCount >= Self.entriesTarget }
 
     /// The size of the largest value that the batch still accepts.
-    package var valueBytesMax: Int { bytes.count + entryBytes >= Self.bytesTarget ? 0 : Self.valueBytesMax }
+    package var valueBytesMax: Int { bytes.count + entryBytes >= Self.bytesMax ? 0 : Self.valueBytesMax }
 
     /// Adds an entry to the current bucket. `name` is called once for each cache.
     /// - Parameter content: The tags followed by the value, or `nil` if the value is too large for the batch.
@@ -88,6 +89,11 @@ package struct BatchBuilder: ~Copyable {
             cacheNames.append(name())
         }
         return entry
+    }
+
+    /// Counts an entry that was read but is not sent, so that the work for one batch stays bounded.
+    mutating func skipEntry() {
+        entryCount += 1
     }
 
     /// Records that the requester already has the entries of the current bucket.

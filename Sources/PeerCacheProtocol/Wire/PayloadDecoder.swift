@@ -102,8 +102,17 @@ package enum PayloadDecoder {
             guard message.n_checksums <= slots.count * BucketIndex.perSlot else { throw .tooManyItems }
             var request = PullRequest(slots: slots, bucket: Int(message.bucket), isBucketOnly: message.bucket_only != 0)
             request.checksums = Array(UnsafeBufferPointer(start: message.checksums, count: message.n_checksums))
+            request.skipped = try skippedCaches(of: message)
             return request
         }
+    }
+
+    private static func skippedCaches(of message: Peercache__Pull) throws(WireError) -> [PullRequest.SkippedCache] {
+        guard message.n_skipped_caches <= PullRequest.skippedMax else { throw .tooManyItems }
+        guard message.n_skipped_positions == message.n_skipped_caches else { throw .undecodable }
+        let names = try UnsafeBufferPointer(start: message.skipped_caches, count: message.n_skipped_caches).map(WireDecoder.cacheName)
+        let positions = UnsafeBufferPointer(start: message.skipped_positions, count: message.n_skipped_positions)
+        return zip(names, positions).map { PullRequest.SkippedCache(name: Array($0), positions: $1) }
     }
 
     package static func reportRequest(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> (slots: SlotSet, isMissed: Bool) {

@@ -11,6 +11,8 @@ package enum PayloadEncoder {
             message.bucket_only = request.isBucketOnly ? 1 : 0
             (message.n_slots, message.slots) = arena.repeated(request.slots.map { UInt32($0.index) })
             (message.n_checksums, message.checksums) = arena.repeated(request.checksums)
+            (message.n_skipped_caches, message.skipped_caches) = arena.repeated(request.skipped.map { arena.data($0.name) })
+            (message.n_skipped_positions, message.skipped_positions) = arena.repeated(request.skipped.map(\.positions))
         }
     }
 

@@ -2,7 +2,21 @@ package import PeerCacheCore
 
 /// A request for a transfer batch of some slots.
 package struct PullRequest: Hashable, Sendable {
+    /// A cache whose entries the requester would discard, in some or all of the requested slots.
+    package struct SkippedCache: Hashable, Sendable {
+        package var name: [UInt8]
+        /// A bitmap of positions in ``PullRequest/slots``.
+        package var positions: UInt64
+
+        package init(name: [UInt8], positions: UInt64) {
+            self.name = name
+            self.positions = positions
+        }
+    }
+
     package static let slotsMax = 64
+    /// Bounds the size of a request. The entries of any further caches are sent and discarded.
+    package static let skippedMax = 128
 
     package var slots: [Slot]
     /// The bucket at which to start in the first slot, in `0...7`.
@@ -11,6 +25,7 @@ package struct PullRequest: Hashable, Sendable {
     package var isBucketOnly: Bool
     /// The ``HeldEntries/checksums`` of the first requested buckets. If there are any, the batch ends at the latest where they do.
     package var checksums: [UInt64] = []
+    package var skipped: [SkippedCache] = []
 
     package init(slots: [Slot], bucket: Int, isBucketOnly: Bool = false) {
         self.slots = slots

@@ -38,6 +38,14 @@ extension ByteStore {
         }
     }
 
+    /// Returns the buckets that have entries or a watermark, or `nil` if the store does not hold the slot. This takes O(entries in the slot).
+    package func occupiedBuckets(of slot: Slot) -> SlotBuckets? {
+        shard(ofSlot: slot.index)?.pointee.withLock { shard in
+            guard shard.slots.isStored(slot.index) else { return nil }
+            return shard.occupiedBuckets(of: slot.index)
+        }
+    }
+
     /// Returns a bucket's digest and watermark in O(entries in the bucket), or `nil` if the store does not hold its slot.
     /// - Parameter isCompared: Returns whether a cache's entries are included in the digest.
     package func summary(of bucket: BucketIndex, now: Tick, isCompared: (CacheIndex) -> Bool = { _ in true }) -> BucketSummary? {

@@ -42,18 +42,22 @@ struct TransferWatermarks: Sendable {
 
     /// Begins a transfer for each cache, unless one is already in progress.
     mutating func begin(_ slot: Int, _ caches: [UInt16]) {
+        guard !caches.isEmpty else { return }
+        guard slots[slot] != nil else {
+            slots[slot] = caches.map { Transfer(cache: $0) }
+            return
+        }
         for cache in caches where position(of: cache, in: slot) == nil {
-            slots[slot, default: []].append(Transfer(cache: cache))
+            slots[slot]?.append(Transfer(cache: cache))
         }
     }
 
     mutating func end(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
-        if slots.isEmpty {
-            return
-        }
-        slots[slot]?.removeAll { shouldRemove($0.cache) }
-        if slots[slot]?.isEmpty == true {
-            slots[slot] = nil
+        guard !slots.isEmpty, let position = slots.index(forKey: slot) else { return }
+        if slots.values[position].allSatisfy({ shouldRemove($0.cache) }) {
+            slots.remove(at: position)
+        } else {
+            slots.values[position].removeAll { shouldRemove($0.cache) }
         }
     }
 
@@ -77,12 +81,10 @@ struct TransferWatermarks: Sendable {
 
     /// - Parameter watermark: Returns the sending peer's watermark for a cache.
     mutating func raise(_ bucket: BucketIndex, to watermark: (_ cache: UInt16) -> Stamp) {
-        if slots.isEmpty {
-            return
-        }
-        let transfers = slots[bucket.slot] ?? []
-        for (index, transfer) in transfers.enumerated() {
-            slots[bucket.slot]?[index].raise(bucket, to: watermark(transfer.cache))
+        guard let position = slots.index(forKey: bucket.slot) else { return }
+        for index in slots.values[position].indices {
+            let stamp = watermark(slots.values[position][index].cache)
+            slots.values[position][index].raise(bucket, to: stamp)
         }
     }
 

@@ -285,10 +285,14 @@ struct  Peercache__Pull
   protobuf_c_boolean bucket_only;
   size_t n_checksums;
   uint64_t *checksums;
+  size_t n_skipped_caches;
+  ProtobufCBinaryData *skipped_caches;
+  size_t n_skipped_positions;
+  uint64_t *skipped_positions;
 };
 #define PEERCACHE__PULL__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__pull__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL }
+    , 0,NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL }
 
 
 struct  Peercache__TransferBatch
