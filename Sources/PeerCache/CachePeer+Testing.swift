@@ -27,7 +27,7 @@ extension CachePeer {
             }
             while !Task.isCancelled, isInUse {
                 engine.tickLocally()
-                try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
+                await ClusterClock.waitForNextTick()
             }
             if !isInUse {
                 engine.stop()

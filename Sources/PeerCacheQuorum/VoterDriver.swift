@@ -178,7 +178,11 @@ package final class VoterDriver: Plugin {
         await voterAdded.wait { summary.withLock { !$0.votes.isEmpty } }
         while !Task.isCancelled {
             tick()
-            try? await ClusterClock.sleep(for: isBusy ? Self.busyTickInterval : ClusterClock.untilNextTick)
+            if isBusy {
+                try? await ClusterClock.sleep(for: Self.busyTickInterval)
+            } else {
+                await ClusterClock.waitForNextTick()
+            }
         }
     }
 

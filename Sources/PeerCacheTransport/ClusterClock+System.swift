@@ -39,8 +39,13 @@ extension ClusterClock {
 
     /// The time until the next 100 ms boundary. All periodic work runs on these boundaries, so that an idle peer wakes less often.
     package static var untilNextTick: Duration {
-        let elapsedInTick = TimeSpan.nanoseconds(monotonicNow.nanoseconds % tickInterval.nanoseconds)
-        return (tickInterval - elapsedInTick).duration
+        let now = monotonicNow
+        return (nextTick(after: now) - now).duration
+    }
+
+    static func nextTick(after time: MonotonicTime) -> MonotonicTime {
+        let elapsedInTick = TimeSpan.nanoseconds(time.nanoseconds % tickInterval.nanoseconds)
+        return time + (tickInterval - elapsedInTick)
     }
 
     /// The host's wall clock. It can jump at any time, so do not use it for timeouts.

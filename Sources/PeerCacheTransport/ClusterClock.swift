@@ -175,6 +175,19 @@ package final class ClusterClock: Sendable {
         }
     }
 
+    /// Suspends the task until the next tick, or until it is cancelled. This is much cheaper than ``sleep(for:)``.
+    /// - Returns: The time at which the tick was due.
+    @discardableResult
+    package static func waitForNextTick() async -> MonotonicTime {
+        let tick = nextTick(after: monotonicNow)
+        if let runtime = CurrentRuntime.simulated {
+            try? await runtime.sleep(for: untilNextTick)
+        } else {
+            await SystemTicker.shared.wait(for: tick)
+        }
+        return tick
+    }
+
     /// Suspends the task on the system's clock, even in a simulation.
     ///
     /// `Task.sleep(for:)` and `Clock.sleep(for:)` are generic and get specialised in each module that calls them, which can crash a release

@@ -39,9 +39,7 @@ extension CachePeer {
     }
 
     private func waitForNextTick() async {
-        let delay = ClusterClock.untilNextTick
-        let dueAt = ClusterClock.monotonicNow + TimeSpan(delay)
-        try? await ClusterClock.sleep(for: delay)
+        let dueAt = await ClusterClock.waitForNextTick()
         let now = ClusterClock.monotonicNow
         cluster.health.process.recordTimer(lateness: now - dueAt, now: now)
     }

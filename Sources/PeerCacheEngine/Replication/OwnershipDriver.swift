@@ -58,7 +58,7 @@ package final class OwnershipDriver: Sendable {
 
     private func waitForNextStep(after view: MembershipView) async {
         guard machine.withLock({ $0.withholdsWeight }) else {
-            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
+            await ClusterClock.waitForNextTick()
             return
         }
         // If the last owner leaves, no key has an owner until this peer reacts.
