@@ -47,6 +47,8 @@ package final class PeerTransport: Sendable {
         var initialHello: WireHello?
         /// The first handshake message of each pending dial.
         var sentHellos: [ConnectionID: SentHello] = [:]
+        /// The timer of each event loop that has had a connection.
+        var sweepTimers: [ObjectIdentifier: NIOLoopBound<SweepTimer>] = [:]
         var observerCount = 0
         var isNearDescriptorLimit = false
         /// Set while the advertised address is provisional.

@@ -97,7 +97,9 @@ extension PeerChannelHandler {
             limits: transport.limits
         )
         phase = .open(connection)
-        scheduleSweep(of: connection, context.eventLoop)
+        setSweepDeadline(of: connection, after: context.eventLoop.now)
+        sweepTimer = transport.sweepTimer(on: context.eventLoop)
+        sweepTimer?.add(self)
 
         // The handler is notified both before and after the connection enters the directory. See `MessageHandler.opened(_:)`.
         transport.requestHandler.opened(connection)
@@ -107,22 +109,25 @@ extension PeerChannelHandler {
         connection.readStarted()
     }
 
-    /// Schedules the next check for timeouts. All connections check at the same boundaries, so that an idle peer wakes less often.
-    private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
-        let period = UInt64(connection.sweepInterval.nanoseconds)
-        let elapsedPeriods = eventLoop.now.uptimeNanoseconds / period
-        let next = NIODeadline.uptimeNanoseconds((elapsedPeriods + 1) * period)
-        let handler = NIOLoopBound(self, eventLoop: eventLoop)
-        sweepTimer = eventLoop.scheduleTask(deadline: next) {
-            let now = ClusterClock.monotonicNow
-            let lateness = TimeSpan.nanoseconds((eventLoop.now - next).nanoseconds)
-            let previousHealth = connection.health
-            connection.sweep(now: now, lateness: lateness)
-            handler.value.transport.checkLink(of: connection, ifWorseThan: previousHealth)
-            handler.value.assembly.expire(now: now)
-            if case .open = handler.value.phase {
-                handler.value.scheduleSweep(of: connection, eventLoop)
-            }
+    /// Checks the connection for timeouts. The ``SweepTimer`` calls this once `sweepDeadline` has passed.
+    func sweep(at loopTime: NIODeadline) {
+        guard let connection else {
+            sweepDeadline = .distantFuture
+            return
         }
+        let now = ClusterClock.monotonicNow
+        let lateness = TimeSpan.nanoseconds((loopTime - sweepDeadline).nanoseconds)
+        let previousHealth = connection.health
+        connection.sweep(now: now, lateness: lateness)
+        transport.checkLink(of: connection, ifWorseThan: previousHealth)
+        assembly.expire(now: now)
+        setSweepDeadline(of: connection, after: loopTime)
+    }
+
+    /// All connections are swept at the same boundaries, so that an idle peer wakes less often.
+    private func setSweepDeadline(of connection: PeerConnection, after loopTime: NIODeadline) {
+        let period = UInt64(connection.sweepInterval.nanoseconds)
+        let elapsedPeriods = loopTime.uptimeNanoseconds / period
+        sweepDeadline = .uptimeNanoseconds((elapsedPeriods + 1) * period)
     }
 }

@@ -44,7 +44,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     var isDuplicate = false
     /// The number of requests that the current socket read has delivered.
     var requestsRead = 0
-    var sweepTimer: Scheduled<Void>?
+    var sweepTimer: SweepTimer?
+    var sweepDeadline = NIODeadline.distantFuture
     /// Whether a goodbye has been sent. Inbound data is ignored from then on.
     var isClosing = false
     /// The clock reading of the hello frame, or zero if it has none.
@@ -132,7 +133,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         handshakeTimer?.cancel()
-        sweepTimer?.cancel()
+        sweepTimer.take()?.remove(self)
         let previousPhase = phase
         phase = .ended
         switch previousPhase {

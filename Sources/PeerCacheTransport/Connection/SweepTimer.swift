@@ -1,0 +1,61 @@
+internal import NIOCore
+internal import PeerCacheCore
+
+/// Sweeps a transport's connections on one event loop with a single timer, because a timer costs more than an idle connection's sweep.
+///
+/// It must be used only on its event loop.
+final class SweepTimer {
+    private let loop: any EventLoop
+    private var handlers: [PeerChannelHandler] = []
+    private var timer: Scheduled<Void>?
+    private var deadline = NIODeadline.distantFuture
+
+    init(loop: any EventLoop) {
+        self.loop = loop
+    }
+
+    func add(_ handler: PeerChannelHandler) {
+        handlers.append(handler)
+        schedule(noLaterThan: handler.sweepDeadline)
+    }
+
+    func remove(_ handler: PeerChannelHandler) {
+        handlers.removeAll { $0 === handler }
+        if handlers.isEmpty {
+            timer.take()?.cancel()
+            deadline = .distantFuture
+        }
+    }
+
+    private func schedule(noLaterThan limit: NIODeadline) {
+        guard limit < deadline else { return }
+        timer?.cancel()
+        deadline = limit
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        timer = loop.scheduleTask(deadline: limit) { bound.value.fire() }
+    }
+
+    private func fire() {
+        timer = nil
+        deadline = .distantFuture
+        let now = loop.now
+        for handler in handlers where handler.sweepDeadline <= now {
+            handler.sweep(at: loop.now)
+        }
+        if let next = handlers.lazy.map({ $0.sweepDeadline }).min() {
+            schedule(noLaterThan: next)
+        }
+    }
+}
+
+extension PeerTransport {
+    /// Must be called on `loop`.
+    func sweepTimer(on loop: any EventLoop) -> SweepTimer {
+        let bound = state.withLock { state in
+            let timer = state.sweepTimers[ObjectIdentifier(loop)] ?? NIOLoopBound(SweepTimer(loop: loop), eventLoop: loop)
+            state.sweepTimers[ObjectIdentifier(loop)] = timer
+            return timer
+        }
+        return bound.value
+    }
+}
