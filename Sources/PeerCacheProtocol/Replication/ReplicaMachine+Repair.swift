@@ -91,15 +91,29 @@ extension ReplicaMachine {
         return peers
     }
 
+    /// The maximum number of rounds whose slots are compared together.
+    private static let roundsPerBatchMax = 15
+
     /// Returns the slots for this round of the periodic comparison, which covers every slot once per cycle.
+    ///
+    /// In a larger cluster, a peer owns fewer of a round's slots and shares them with more peers. It therefore combines one round for each
+    /// other member, because it would otherwise send a request for almost every slot.
     private mutating func nextSlots() -> [Slot] {
+        guard repairRoundsAhead == 0 else {
+            repairRoundsAhead -= 1
+            return []
+        }
+        let roundsPerBatch = min(max(1, present.count), Self.roundsPerBatchMax)
+        repairRoundsAhead = roundsPerBatch - 1
+
         let round = max(.nanoseconds(1), TimeSpan(configuration.repairEvery))
-        let roundsPerCycle = max(1, TimeSpan(configuration.repairCycle) / round)
-        let slotsPerRound = min(Slot.count, (Slot.count + roundsPerCycle - 1) / roundsPerCycle)
+        let roundsPerCycle = TimeSpan(configuration.repairCycle) / round
+        let batchesPerCycle = max(1, roundsPerCycle / roundsPerBatch)
+        let slotsPerBatch = min(Slot.count, (Slot.count + batchesPerCycle - 1) / batchesPerCycle)
 
         let start = repairCursor
-        repairCursor = (start + slotsPerRound) % Slot.count
-        return (0..<slotsPerRound).compactMap { Slot(index: (start + $0) % Slot.count) }
+        repairCursor = (start + slotsPerBatch) % Slot.count
+        return (0..<slotsPerBatch).compactMap { Slot(index: (start + $0) % Slot.count) }
     }
 
     mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isRecheck: Bool, _ response: Response) {

@@ -76,6 +76,8 @@ package struct ReplicaMachine: Sendable {
     var differingBuckets: [DifferingBucket] = []
     /// The next slot of the periodic comparison.
     var repairCursor = 0
+    /// The number of coming rounds whose slots have already been compared.
+    var repairRoundsAhead = 0
     /// The time of the next round of comparisons.
     var repairAt: Instant?
     var repairsRunning = 0
