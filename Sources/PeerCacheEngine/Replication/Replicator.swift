@@ -197,7 +197,7 @@ package final class Replicator: Sendable {
     package func run() async {
         while !Task.isCancelled {
             tick()
-            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
+            await ClusterClock.waitForNextTick()
         }
     }
 
