@@ -2,6 +2,7 @@
 package final class LeaseKeeper: Sendable {
     private struct State {
         var lease: OwnershipLease
+        var schedule = RenewalSchedule()
         var isPermanent = false
         /// The lease generation in which this peer last logged that it was isolated.
         var loggedGeneration: UInt64 = 0
@@ -19,8 +20,9 @@ package final class LeaseKeeper: Sendable {
     private let writableUntil = Atomic<MonotonicTime>(.zero)
     private let publishedGeneration = Atomic<UInt64>(0)
     private let generationStart = Lock(Stamp.zero)
+    /// Whether ``allowsWrites`` has been consulted since the last renewals were sent.
+    private let isWriting = Atomic(false)
 
-    private static let renewalsPerWriteDuration = 4
     /// Calls wait this long for contact with a majority to return, which is enough to confirm a crash. Afterwards, they fail at once.
     private static let cutOffGrace = Duration.seconds(1)
 
@@ -42,8 +44,14 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer holds its lease and may serve its data. This reads the clock, so it is correct even right after a pause.
     package var isHeld: Bool { ClusterClock.coarseNow < validUntil.load(ordering: .acquiring) }
 
-    /// Whether the lease has been renewed recently enough for a write.
-    package var allowsWrites: Bool { ClusterClock.coarseNow < writableUntil.load(ordering: .acquiring) }
+    /// Whether the lease has been renewed recently enough for a write. Asking also raises the pace of the next renewals.
+    package var allowsWrites: Bool {
+        // Load first, so that concurrent writers do not contend for the cache line.
+        if !isWriting.load(ordering: .relaxed) {
+            isWriting.store(true, ordering: .relaxed)
+        }
+        return ClusterClock.coarseNow < writableUntil.load(ordering: .acquiring)
+    }
 
     /// The other members that renew this peer's lease.
     var voters: [PeerID] { state.withLock { $0.lease.voters } }
@@ -154,18 +162,19 @@ package final class LeaseKeeper: Sendable {
             return
         }
         let isCancelled = Lock(false)
-        let interval = TimeAmount(renewalInterval)
-        // The timer cancels itself, because its event loop may have been shut down by the time that this task is cancelled.
-        group.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak self] timer in
-            guard let self, !isCancelled.withLock(\.self) else {
-                timer.cancel()
-                return
-            }
-            sendRenewals()
-        }
+        scheduleRenewals(on: group.next()) { isCancelled.withLock { $0 } }
         // This signal never fires, so the wait ends only when the task is cancelled.
         await ChangeSignal().wait { false }
         isCancelled.withLock { $0 = true }
+    }
+
+    /// The timer ends itself, because its event loop may have been shut down by the time that ``run(on:)`` is cancelled.
+    private func scheduleRenewals(on loop: any EventLoop, until isCancelled: @escaping @Sendable () -> Bool) {
+        loop.scheduleTask(in: TimeAmount(ClusterClock.untilNextTick)) { [weak self] in
+            guard let self, !isCancelled() else { return }
+            sendRenewals()
+            scheduleRenewals(on: loop, until: isCancelled)
+        }
     }
 
     private func logIsolation(to logger: Logger) {
@@ -178,39 +187,59 @@ package final class LeaseKeeper: Sendable {
         logger.notice("Continuing without a majority of the cluster; if the other peers return, their values replace those written here")
     }
 
-    private var renewalInterval: Duration { writeDuration / Self.renewalsPerWriteDuration }
-
     private func sendRenewals() {
-        let hasJoined = cluster.lifecycle.hasJoined
-        state.withLock { state in
-            state.cutOffTime = hasJoined && state.lease.isCutOff ? state.cutOffTime + renewalInterval : .zero
-        }
-        var voters: [PeerID] = []
-        update { lease, now in
-            lease.tick(now: now)
-            voters = lease.voters
-        }
+        checkContact()
         logIsolation(to: cluster.logger)
+
+        let pace = takeWantedPace()
         let sentAt = ClusterClock.monotonicNow
+        let round = state.withLock { $0.schedule.beginRound(for: $0.lease, at: pace, now: sentAt) }
+        let message = Cluster.renewalMessage(at: round.pace)
         let deadline = sentAt + TimeSpan(duration)
-        for voter in voters {
-            guard let connection = cluster.directory.connection(to: voter) else {
-                update { lease, now in lease.disconnect(from: voter, now: now) }
-                continue
-            }
+        for voter in round.voters {
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each
             // renewal has a deadline, so renewals cannot pile up.
-            connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
-                if case .renewed(isCutOff: true, _) = response {
-                    self?.cluster.health.cutOffMembers.withLock { $0.recordReport(by: voter, now: ClusterClock.monotonicNow) }
-                }
-                if case .renewed(_, let duration) = response, duration > .zero {
-                    self?.sicknessReports.withLock { $0.record(duration, from: voter, now: ClusterClock.monotonicNow) }
-                }
-                if response.status == .ok {
-                    self?.update { lease, now in lease.renew(by: voter, sentAt: sentAt, now: now) }
-                }
+            cluster.directory.connection(to: voter)?.call(message, until: deadline, ignoresRequestLimit: true) { [weak self] response in
+                self?.handle(response, from: voter, sentAt: sentAt)
             }
         }
+    }
+
+    /// Ticks the lease, and reports every disconnected voter to it, including the voters that are not asked in this round.
+    private func checkContact() {
+        let hasJoined = cluster.lifecycle.hasJoined
+        state.withLock { state in
+            state.cutOffTime = hasJoined && state.lease.isCutOff ? state.cutOffTime + ClusterClock.tickInterval.duration : .zero
+        }
+        let disconnected = voters.filter { cluster.directory.connection(to: $0) == nil }
+        update { lease, now in
+            lease.tick(now: now)
+            for voter in disconnected {
+                lease.disconnect(from: voter, now: now)
+            }
+        }
+    }
+
+    private func takeWantedPace() -> RenewalSchedule.Pace {
+        let wasWriting = isWriting.exchange(false, ordering: .relaxed)
+        let delays = cluster.health.process.recentDelays
+        if max(delays.timers, delays.pool) >= HealthDetector.delayMax {
+            return .urgent
+        }
+        return wasWriting ? .writing : .idle
+    }
+
+    private func handle(_ response: Response, from voter: PeerID, sentAt: MonotonicTime) {
+        guard case .renewed(let isCutOff, let sickTime) = response else { return }
+        if isCutOff {
+            cluster.health.cutOffMembers.withLock { $0.recordReport(by: voter, now: ClusterClock.monotonicNow) }
+        }
+        if sickTime > .zero {
+            sicknessReports.withLock { $0.record(sickTime, from: voter, now: ClusterClock.monotonicNow) }
+        }
+        if !isCutOff, sickTime == .zero {
+            state.withLock { $0.schedule.confirm(sentAt: sentAt) }
+        }
+        update { lease, now in lease.renew(by: voter, sentAt: sentAt, now: now) }
     }
 }

@@ -87,7 +87,7 @@ final class RequestServer: MessageHandler {
         case .renewLease:
             let routing = cluster.routing
             let isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
-            reply.send(isGranted ? cluster.grantRenewal(on: reply.connection) : .notOwner(placement: routing.digest))
+            reply.send(isGranted ? cluster.grantRenewal(message) : .notOwner(placement: routing.digest))
         case .renewNear:
             nearRenewals.serve(message)
         case .reportReads:

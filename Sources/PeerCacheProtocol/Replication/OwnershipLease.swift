@@ -124,6 +124,14 @@ package struct OwnershipLease: Sendable {
 
     package var voters: [PeerID] { members.keys.prefix(Self.votersMax).filter { $0 != me } }
 
+    /// The other voters, starting with the one whose latest renewal is the oldest.
+    var votersByRenewalTime: [PeerID] {
+        let renewals = voters.map { (voter: $0, time: members[$0]?.renewedAt ?? .distantPast) }
+        return renewals.sorted { $0.time < $1.time }.map(\.voter)
+    }
+
+    var hasDisconnectedVoter: Bool { members.values.prefix(Self.votersMax).contains(where: \.wasDisconnected) }
+
     /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. The duration counts only the time since this
     /// peer's last pause.
     package func lostPartner(now: MonotonicTime) -> (id: PeerID, unresponsiveFor: TimeSpan)? {
@@ -214,7 +222,7 @@ package struct OwnershipLease: Sendable {
 
     private mutating func updateExpiry() {
         expiry = majorityRenewedAt + duration
-        guard members.values.prefix(Self.votersMax).contains(where: \.wasDisconnected) else {
+        guard hasDisconnectedVoter else {
             readExpiry = expiry
             return
         }
