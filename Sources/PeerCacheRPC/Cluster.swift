@@ -98,7 +98,7 @@ package final class Cluster: Sendable {
         // Fail fast once the deadline has passed. Otherwise, each remaining key of a batch would wait for an unresponsive peer.
         let policy = policy == .untilTimeout && now >= limit.deadline ? .unlessUnresponsive() : policy
 
-        var measured = MeasuredCall(connection, startedAt: now, cluster: name)
+        let measured = MeasuredCall(message, on: connection, startedAt: now, cluster: name)
         let response = await connection.call(
             now: now,
             deadline: now + timeout,
@@ -111,17 +111,21 @@ package final class Cluster: Sendable {
                 message.encode(id: id, timeout: timeout, into: &frames)
             }
         }
-        measured.end(with: response, recordingIn: callDurations)
+        recordEnd(of: measured, with: response)
 
-        if case .unanswered(let error) = response, error != .cancelled {
-            counters.add(.peerErrors)
-        }
         // The loads that a stalled peer never starts use up its `loadsMax`. Its refusal then says nothing about the database.
         if case .rejected(.overloaded) = response, policy == .unlessSick {
             connection.requestProbe()
             return connection.health == .healthy ? response : .unanswered(.timedOut)
         }
         return response
+    }
+
+    func recordEnd(of call: MeasuredCall, with response: Response) {
+        call.end(with: response, recordingIn: callDurations)
+        if case .unanswered(let error) = response, error != .cancelled {
+            counters.add(.peerErrors)
+        }
     }
 
     /// Sends a request without waiting for a response. Returns false if there is no connection or its queue is full.

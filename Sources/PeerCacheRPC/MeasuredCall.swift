@@ -9,17 +9,17 @@ internal import Tracing
 struct MeasuredCall {
     private let connection: PeerConnection
     private let startedAt: MonotonicTime
-    /// The request's kind. It is a placeholder until the request has been encoded.
-    private var kind = RequestKind.get
+    private let kind: RequestKind
     #if Tracing
     private let traceSpan: (any Span)?
     private let trace: [UInt8]
-    private var cache = ""
+    private let cache: String
     #endif
 
-    init(_ connection: PeerConnection, startedAt: MonotonicTime, cluster: String) {
+    init(_ message: Message, on connection: PeerConnection, startedAt: MonotonicTime, cluster: String) {
         self.connection = connection
         self.startedAt = startedAt
+        kind = message.kind
         #if Tracing
         if let context = InstrumentationContext.current {
             let span = startSpan("call", context: context, ofKind: .client)
@@ -28,24 +28,24 @@ struct MeasuredCall {
             span.attributes["server.port"] = Int(connection.record.address.port)
             traceSpan = span
             trace = TraceCarrier.bytes(of: span.context)
+            cache = String(decoding: message.cache, as: UTF8.self)
         } else {
             traceSpan = nil
             trace = []
+            cache = ""
         }
         #endif
     }
 
     /// Calls `encode` to append the request, and attaches the trace. This must not call a tracer, because the connection's lock is held.
-    mutating func encode(into frames: inout OutboundFrames, _ encode: (inout OutboundFrames) -> Void) {
+    func encode(into frames: inout OutboundFrames, _ encode: (inout OutboundFrames) -> Void) {
         #if Tracing
         frames.trace = trace
         #endif
         encode(&frames)
-        kind = frames.lastKind
         #if Tracing
         if !trace.isEmpty {
             frames.trace = []
-            cache = frames.lastCache
         }
         #endif
     }

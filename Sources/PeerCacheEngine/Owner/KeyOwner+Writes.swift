@@ -11,19 +11,13 @@ extension KeyOwner {
         // Track the write only briefly, because no later write can be reported as replicated in the meantime. Tracking starts after the
         // wait for the key's lock, and ends before the wait for the tier.
         var bufferIndex: Int?
-        defer {
-            if let bufferIndex {
-                writes.replication.endWrite(bufferIndex)
-            }
-        }
+        defer { endTracking(bufferIndex) }
         var stored = await updateQueue.write(
             key.bytes,
             updateLock: write.versionedValue?.updateLock,
             until: deadline?.time ?? .distantFuture
         ) {
-            if cache.ackedBy < cache.copies {
-                bufferIndex = writes.replication.beginWrite()
-            }
+            bufferIndex = beginTracking()
             return store(write, to: key)
         }
         guard case .replicate(let count, let isRequired) = stored.step else { return stored }
@@ -43,13 +37,13 @@ extension KeyOwner {
             if !isConfirmed || count < stored.others.count {
                 keepTracking(write, to: key, stored, bufferIndex: bufferIndex)
             }
-            try checkLease(unchangedSince: generation)
+            guard holdsLease(unchangedSince: generation) else {
+                throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
+            }
             stored.isReplicated = isConfirmed && !stored.others.isEmpty
         }
 
-        if let bufferIndex = bufferIndex.take() {
-            writes.replication.endWrite(bufferIndex)
-        }
+        endTracking(bufferIndex.take())
         if let backingStore {
             await withCheckedContinuation { continuation in
                 backingStore.whenWritten(OwnedKey(key, of: cache)) { continuation.resume() }
@@ -70,17 +64,28 @@ extension KeyOwner {
         let deadline = ClusterClock.monotonicNow + TimeSpan(timeout)
         var remaining = timeout
         while !stored.others.isEmpty {
-            let count = min(cache.ackedBy - 1, stored.others.count)
+            let count = confirmationsNeeded(from: stored.others)
             if await replicate(content, of: key, stored, by: count, within: remaining, bufferIndex: &bufferIndex) {
                 return
             }
             remaining = (deadline - ClusterClock.monotonicNow).duration
-            guard remaining > .zero, !Task.isCancelled, !cluster.tasks.isStopped else { throw unacknowledgedError }
-
-            let others = replicaWriter.otherReplicas(key.hash)
-            guard others != stored.others, hasServed(key, since: stored) else { throw unacknowledgedError }
+            guard !Task.isCancelled, let others = changedReplicas(of: key, since: stored, until: deadline) else {
+                throw unacknowledgedError
+            }
             stored.others = others
         }
+    }
+
+    func confirmationsNeeded(from others: [PeerID]) -> Int {
+        min(cache.ackedBy - 1, others.count)
+    }
+
+    /// Returns the replicas with which an unconfirmed write starts over, or `nil` if the write has failed.
+    func changedReplicas(of key: HashedKey, since stored: Stored, until deadline: MonotonicTime) -> [PeerID]? {
+        guard ClusterClock.monotonicNow < deadline, !cluster.tasks.isStopped else { return nil }
+        let others = replicaWriter.otherReplicas(key.hash)
+        guard others != stored.others, hasServed(key, since: stored) else { return nil }
+        return others
     }
 
     /// Whether this peer could accept the write again now, and no takeover can have replaced the slot's data since it was stored.
@@ -130,8 +135,7 @@ extension KeyOwner {
     /// Makes the key's replicas remove any entry up to `stamp`, and returns whether one of them confirmed that in time. A crash of this
     /// owner then cannot bring such an entry back. Newer entries stay.
     package func removeAtReplicas(_ key: HashedKey, through stamp: Stamp) async -> Bool {
-        let lease = replicator.lease
-        let generation = lease.generation
+        let generation = replicator.lease.generation
         let others = replicaWriter.otherReplicas(key.hash)
         guard !others.isEmpty else { return true }
 
@@ -145,11 +149,22 @@ extension KeyOwner {
             within: timeout,
             retryingUntil: ClusterClock.monotonicNow + TimeSpan(timeout)
         )
-        return isConfirmed && OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld)
+        return isConfirmed && holdsLease(unchangedSince: generation)
+    }
+
+    /// Starts tracking a write, unless all replicas must confirm it. Call this before the write's stamp is created.
+    func beginTracking() -> Int? {
+        cache.ackedBy < cache.copies ? writes.replication.beginWrite() : nil
+    }
+
+    func endTracking(_ bufferIndex: Int?) {
+        if let bufferIndex {
+            writes.replication.endWrite(bufferIndex)
+        }
     }
 
     /// Has the ``ReplicationTracker`` verify a write's delivery, and journals the write if its caller is in this process.
-    private func keepTracking(_ write: Write, to key: HashedKey, _ stored: Stored, bufferIndex: Int?) {
+    func keepTracking(_ write: Write, to key: HashedKey, _ stored: Stored, bufferIndex: Int?) {
         if let bufferIndex {
             writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
         }
@@ -158,12 +173,10 @@ extension KeyOwner {
         }
     }
 
-    /// Throws if the ownership lease has lapsed since it had this generation.
-    private func checkLease(unchangedSince generation: UInt64) throws {
+    /// Whether the ownership lease has been held without a lapse since it had this generation.
+    func holdsLease(unchangedSince generation: UInt64) -> Bool {
         let lease = replicator.lease
-        guard OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld) else {
-            throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
-        }
+        return OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld)
     }
 
     /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.

@@ -4,6 +4,18 @@ package final class ReplicaWriter: Sendable {
     /// Each attempt sends the whole value again, so a value that needs chunks is retried less often.
     private static let largeRetryDelay = Duration.milliseconds(100)
 
+    /// The sending of one write to one replica.
+    private struct Delivery: Sendable {
+        let content: Content
+        let key: HashedKey
+        let stamp: Stamp
+        let replica: PeerID
+        let policy: WaitPolicy
+        let retryDeadline: MonotonicTime
+        /// For a large value, returns whether its caller has stopped waiting.
+        var isAbandoned: (@Sendable () -> Bool)?
+    }
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let replicator: Replicator
@@ -17,8 +29,9 @@ package final class ReplicaWriter: Sendable {
     }
 
     package func otherReplicas(_ hash: UInt64) -> [PeerID] {
-        let routing = cluster.routing
         guard cache.copies != 1 else { return [] }
+        let routing = cluster.routing
+        guard routing.placement.ranks > 1 || !routing.isOwned(hash) else { return [] }
         return routing.replicas(hash, copies: cache.copies).filter { $0 != routing.me }
     }
 
@@ -40,7 +53,21 @@ package final class ReplicaWriter: Sendable {
             // sent in chunks and the tracker's request could arrive before the last chunk.
             let task = cluster.tasks.start { [self] in
                 let timeout = cluster.requestTimeout
-                _ = await replicateAndWait(content, of: key, stamp: stamp, by: others.count, of: others, within: timeout)
+                cluster.counters.add(.copiesSent, UInt64(others.count))
+                await withTaskGroup(of: Bool.self) { group in
+                    for replica in others {
+                        group.addTask {
+                            await self.replicateLarge(
+                                content,
+                                of: key,
+                                stamp: stamp,
+                                to: replica,
+                                within: timeout,
+                                retryingUntil: .distantPast
+                            )
+                        }
+                    }
+                }
                 writes.replication.endWrite(bufferIndex)
             }
             if task != nil {
@@ -52,7 +79,7 @@ package final class ReplicaWriter: Sendable {
         writes.replication.endWrite(bufferIndex)
     }
 
-    /// Sends a write to the replicas, and waits until `count` of them have the write or a newer entry. Returns whether they did in time.
+    /// Sends a small write to the replicas, and waits until `count` of them have it or a newer entry. Returns whether they did in time.
     /// - Parameter retryDeadline: Until when to retry a replica that is out of reach, or not ready for the write yet.
     func replicateAndWait(
         _ content: Content,
@@ -61,29 +88,77 @@ package final class ReplicaWriter: Sendable {
         by count: Int,
         of replicas: [PeerID],
         within timeout: Duration,
-        retryingUntil retryDeadline: MonotonicTime = .distantPast
+        retryingUntil retryDeadline: MonotonicTime
     ) async -> Bool {
+        let pending = PendingConfirmations(needed: count, replicas: replicas.count)
+        return await withTaskCancellationHandler {
+            await withUnsafeContinuation { continuation in
+                replicateSmall(
+                    content,
+                    of: key,
+                    stamp: stamp,
+                    to: replicas,
+                    within: timeout,
+                    retryingUntil: retryDeadline,
+                    collectingIn: pending
+                ) { continuation.resume(returning: $0) }
+            }
+        } onCancel: {
+            pending.cancel()
+        }
+    }
+
+    /// Sends a small write to one or more replicas. A task is started only for a replica that has to be retried.
+    /// - Parameter completion: Called exactly once, on any thread, with whether enough replicas have confirmed the write in time.
+    func replicateSmall(
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        to replicas: [PeerID],
+        within timeout: Duration,
+        retryingUntil retryDeadline: MonotonicTime,
+        collectingIn pending: PendingConfirmations,
+        completion: @escaping @Sendable (Bool) -> Void
+    ) {
         cluster.counters.add(.copiesSent, UInt64(replicas.count))
-        if replicas.count == 1 {
-            return await replicate(content, of: key, stamp: stamp, to: replicas[0], within: timeout, retryingUntil: retryDeadline)
-        }
-        return await withTaskGroup(of: Bool.self) { group in
-            for replica in replicas {
-                group.addTask {
-                    await self.replicate(content, of: key, stamp: stamp, to: replica, within: timeout, retryingUntil: retryDeadline)
-                }
+        let policy = waitPolicy(for: content, retryingUntil: retryDeadline)
+        let timeout = RequestTimeout(timeout)
+        for replica in replicas {
+            let delivery = Delivery(
+                content: content,
+                key: key,
+                stamp: stamp,
+                replica: replica,
+                policy: policy,
+                retryDeadline: retryDeadline
+            )
+            let request = cluster.send(message(for: delivery), to: replica, timeout: timeout, waiting: policy) { [self] response in
+                handleFirstResponse(response, to: delivery, pending, completion: completion)
             }
-            var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
-            for await isConfirmed in group {
-                confirmations.record(isConfirmed: isConfirmed)
-                if confirmations.isFinished {
-                    break
-                }
+            if let request {
+                pending.add(.request(request))
             }
-            // This cancels only the waiting. The writes are already in flight.
-            group.cancelAll()
-            return confirmations.isConfirmed
         }
+    }
+
+    private func handleFirstResponse(
+        _ response: Response,
+        to delivery: Delivery,
+        _ pending: PendingConfirmations,
+        completion: @escaping @Sendable (Bool) -> Void
+    ) {
+        trackIfInFlight(delivery, after: response)
+        if shouldRetry(delivery, after: response) {
+            let task = cluster.tasks.start { [self] in
+                let lastResponse = await retry(delivery, after: response)
+                pending.record(isConfirmed: conclude(delivery, with: lastResponse), ifLast: completion)
+            }
+            if let task {
+                pending.add(.retryTask(id: task, in: cluster.tasks))
+                return
+            }
+        }
+        pending.record(isConfirmed: conclude(delivery, with: response), ifLast: completion)
     }
 
     /// Like ``replicateAndWait(_:of:stamp:by:of:within:retryingUntil:)``, but waits for the slower replicas in the background.
@@ -123,7 +198,7 @@ package final class ReplicaWriter: Sendable {
             await withTaskGroup(of: Void.self) { group in
                 for replica in replicas {
                     group.addTask {
-                        let isConfirmed = await self.replicate(
+                        let isConfirmed = await self.replicateLarge(
                             content,
                             of: key,
                             stamp: stamp,
@@ -159,7 +234,7 @@ package final class ReplicaWriter: Sendable {
         return confirmations.isConfirmed
     }
 
-    private func replicate(
+    private func replicateLarge(
         _ content: Content,
         of key: HashedKey,
         stamp: Stamp,
@@ -168,36 +243,69 @@ package final class ReplicaWriter: Sendable {
         retryingUntil retryDeadline: MonotonicTime,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Bool {
-        let message = cache.message(.replicate(stamp), key: key.bytes, content: content)
         let policy = waitPolicy(for: content, retryingUntil: retryDeadline)
-        func attempt(_ timeout: RequestTimeout) async -> Response {
-            let response = await cluster.call(replica, message, timeout: timeout, waiting: policy, isAbandoned: isAbandoned)
-            if mayStillArrive(content, after: response) {
-                writes.replication.sent(key.hash, to: replica)
-            }
-            return response
-        }
+        var delivery = Delivery(content: content, key: key, stamp: stamp, replica: replica, policy: policy, retryDeadline: retryDeadline)
+        delivery.isAbandoned = isAbandoned
+        let firstResponse = await attempt(delivery, timeout: RequestTimeout(timeout))
+        let lastResponse = await retry(delivery, after: firstResponse)
+        return conclude(delivery, with: lastResponse)
+    }
 
-        var response = await attempt(RequestTimeout(timeout))
-        while mayRetry(content, at: replica, after: response), ClusterClock.monotonicNow < retryDeadline {
-            guard !policy.hasFallback || cluster.health[replica].isAnswering else { break }
-            try? await ClusterClock.sleep(for: content.large == nil ? Self.retryDelay : Self.largeRetryDelay)
-            let hasCallerLeft = Task.isCancelled || isAbandoned?() == true || ClusterClock.monotonicNow >= retryDeadline
-            guard !hasCallerLeft, !cluster.tasks.isStopped, otherReplicas(key.hash).contains(replica) else { break }
+    private func message(for delivery: Delivery) -> Message {
+        cache.message(.replicate(delivery.stamp), key: delivery.key.bytes, content: delivery.content)
+    }
+
+    private func attempt(_ delivery: Delivery, timeout: RequestTimeout) async -> Response {
+        let response = await cluster.call(
+            delivery.replica,
+            message(for: delivery),
+            timeout: timeout,
+            waiting: delivery.policy,
+            isAbandoned: delivery.isAbandoned
+        )
+        trackIfInFlight(delivery, after: response)
+        return response
+    }
+
+    private func trackIfInFlight(_ delivery: Delivery, after response: Response) {
+        if mayStillArrive(delivery.content, after: response) {
+            writes.replication.sent(delivery.key.hash, to: delivery.replica)
+        }
+    }
+
+    private func shouldRetry(_ delivery: Delivery, after response: Response) -> Bool {
+        guard mayRetry(delivery.content, at: delivery.replica, after: response) else { return false }
+        guard ClusterClock.monotonicNow < delivery.retryDeadline else { return false }
+        return !delivery.policy.hasFallback || cluster.health[delivery.replica].isAnswering
+    }
+
+    /// Sends the write again for as long as that can help, and returns the last response.
+    private func retry(_ delivery: Delivery, after firstResponse: Response) async -> Response {
+        let replica = delivery.replica
+        var response = firstResponse
+        while shouldRetry(delivery, after: response) {
+            try? await ClusterClock.sleep(for: delivery.content.large == nil ? Self.retryDelay : Self.largeRetryDelay)
+            let hasCallerLeft = Task.isCancelled || delivery.isAbandoned?() == true || ClusterClock.monotonicNow >= delivery.retryDeadline
+            guard !hasCallerLeft, !cluster.tasks.isStopped, otherReplicas(delivery.key.hash).contains(replica) else { break }
             // If this owner may have been replaced, a newer write of its successor could count as a confirmation.
             guard replicator.lease.allowsWrites else { break }
             guard let connection = cluster.directory.connection(to: replica), connection.health != .unresponsive else { continue }
-            response = await attempt(RequestTimeout(cluster.makeDeadline(at: retryDeadline)))
+            response = await attempt(delivery, timeout: RequestTimeout(cluster.makeDeadline(at: delivery.retryDeadline)))
         }
+        return response
+    }
+
+    /// Returns whether the replica's last response confirms the write. If the replica has missed the write, this reports it.
+    private func conclude(_ delivery: Delivery, with response: Response) -> Bool {
+        let content = delivery.content
         guard !mayStillArrive(content, after: response) else { return false }
 
         var result = WriteConfirmations.Response.missed
         if let status = response.status {
-            let needsEntry = !content.isRemoval && !hasExpired(content, stamp)
-            result = WriteConfirmations.Response(status, needsEntry: needsEntry)
+            result = WriteConfirmations.Response(status, needsEntry: !content.isRemoval && !hasExpired(content, delivery.stamp))
         }
         if result == .missed {
-            replicator.missed(key.hash, by: replica)
+            replicator.missed(delivery.key.hash, by: delivery.replica)
         }
         return result == .confirmed
     }

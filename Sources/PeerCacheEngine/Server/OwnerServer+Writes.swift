@@ -37,11 +37,10 @@ extension OwnerServer {
             }
         }
         if cache.ackedBy > 1, !isRemovalOfOlder {
-            callers.start(reply) {
-                do {
-                    let stored = try await self.keyOwner.write(write, to: key)
+            serveWithAcknowledgements(write, to: key, reply, callers) { stored in
+                if let stored {
                     respond(stored)
-                } catch {
+                } else {
                     reply.send(.timedOut())
                 }
             }
@@ -51,6 +50,28 @@ extension OwnerServer {
         if let backingStore {
             backingStore.whenWritten(OwnedKey(key, of: cache)) { respond(stored) }
         } else {
+            respond(stored)
+        }
+    }
+
+    /// - Parameter respond: Receives `nil` if the write was stored but cannot be acknowledged. It is not called for a rejected request.
+    private func serveWithAcknowledgements(
+        _ write: KeyOwner.Write,
+        to key: HashedKey,
+        _ reply: Reply,
+        _ callers: RemoteCallers,
+        respond: @escaping @Sendable (KeyOwner.Stored?) -> Void
+    ) {
+        guard write.content.large == nil else {
+            callers.start(reply) { [keyOwner] in
+                let stored = try? await keyOwner.write(write, to: key)
+                respond(stored)
+            }
+            return
+        }
+        guard callers.beginWaiting(reply) else { return }
+        keyOwner.writeSmall(write, to: key) { stored in
+            callers.endWaiting(reply)
             respond(stored)
         }
     }

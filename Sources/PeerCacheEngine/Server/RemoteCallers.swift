@@ -312,6 +312,24 @@ package final class RemoteCallers: Sendable {
         return true
     }
 
+    /// Admits a request that waits without a task, under the same limit as ``start(_:in:_:)``.
+    /// - Returns: `false` if the request was rejected. Otherwise, call ``endWaiting(_:)`` when it has been served.
+    func beginWaiting(_ reply: Reply) -> Bool {
+        guard !cluster.tasks.isStopped else {
+            reply.reject(.shuttingDown)
+            return false
+        }
+        guard enter(.waiting, on: reply.connection) else {
+            reply.reject(.overloaded)
+            return false
+        }
+        return true
+    }
+
+    func endWaiting(_ reply: Reply) {
+        leave(.waiting, on: reply.connection)
+    }
+
     /// Runs long-running work in a task, or inline if too many tasks are running. The work is never rejected, because takeover requests
     /// must be served even when the connection is busy or many loads are waiting.
     func offload(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {

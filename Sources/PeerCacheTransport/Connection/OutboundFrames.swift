@@ -33,8 +33,6 @@ package struct OutboundFrames {
     package private(set) var lastKind = RequestKind.get
     /// The trace context to attach to subsequent requests, or empty for none.
     package var trace: [UInt8] = []
-    /// The cache name of the last traced request.
-    package private(set) var lastCache = ""
 
     package init() {}
 
@@ -47,7 +45,6 @@ package struct OutboundFrames {
             WireEncoder.request(request) { appendItem(count: $0, writingWith: $1) }
             return
         }
-        lastCache = String(decoding: request.cache, as: UTF8.self)
         let trace = trace
         trace.withUnsafeBytes { bytes in
             var traced = request

@@ -90,18 +90,28 @@ extension PeerConnection {
     ///
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
+    /// - Parameter mustSend: Sends the request even if `policy` has already given up on the peer.
     package func call(
         now: MonotonicTime,
         deadline: MonotonicTime,
         waiting policy: WaitPolicy = .untilTimeout,
         ignoresRequestLimit: Bool = false,
+        mustSend: Bool = false,
         completion: @escaping @Sendable (Response) -> Void,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
         var options = CallOptions(sentAt: now, deadline: deadline)
         options.policy = policy
         options.ignoresRequestLimit = ignoresRequestLimit
+        options.mustSend = mustSend
         send(for: .callback(completion), options, encode)
+    }
+
+    /// Completes a pending request as cancelled, on the calling thread. The peer is not told, which saves a message, so use this only for
+    /// a request that the peer answers without waiting.
+    package func stopWaiting(for id: UInt64) {
+        let call = state.withLock { $0.table.take(id) }
+        call?.resume(returning: .unanswered(.cancelled))
     }
 
     /// Sends a request, and releases the reservation of its large value. If the request is refused, this resumes the waiter and returns

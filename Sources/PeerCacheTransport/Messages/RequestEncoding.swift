@@ -1,12 +1,15 @@
 internal import NIOCore
 package import PeerCacheCore
-internal import PeerCacheProtocol
+package import PeerCacheProtocol
 internal import PeerCacheStore
 
 // Maps a ``Message`` to the fields of a ``WireRequest``. `RequestDecoding.swift` maps them back. Several requests share a wire kind and
 // differ only in their flags, because the format has to stay compatible with released peers.
 
 extension Message {
+    /// The kind under which the request is sent.
+    package var kind: RequestKind { request.header(isRemoval: content?.isRemoval ?? false).kind }
+
     /// Appends the request to `frames`. A value that is large enough to need chunks is only announced.
     package func encode(id: UInt64, timeout: TimeSpan?, into frames: inout OutboundFrames) {
         var wire = request.header(isRemoval: content?.isRemoval ?? false)
