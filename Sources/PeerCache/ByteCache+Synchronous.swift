@@ -34,7 +34,7 @@ extension ByteCache {
             return nil
         }
         untyped.statistics.recordRead(key, isCached ? .own : .absent)
-        untyped.statistics.metrics.operations.record(.get, since: start)
+        untyped.operationDurations.record(.get, since: start)
         return isCached
     }
 
@@ -53,7 +53,7 @@ extension ByteCache {
         }
         untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
         untyped.statistics.counters.add(.sets)
-        untyped.statistics.metrics.operations.record(.set, since: start)
+        untyped.operationDurations.record(.set, since: start)
         return true
     }
 
@@ -89,7 +89,7 @@ extension ByteCache {
             case .replicate, .superseded:
                 untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
                 untyped.statistics.counters.add(content.isRemoval ? .removes : .sets)
-                untyped.statistics.metrics.operations.record(.set, since: start)
+                untyped.operationDurations.record(.set, since: start)
                 return result
             case .conflict:
                 continue

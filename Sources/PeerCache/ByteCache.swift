@@ -238,7 +238,7 @@ package struct ByteCache: Sendable {
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
         let untyped = cache
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(operation, since: start) }
+        defer { untyped.operationDurations.record(operation, since: start) }
         do {
             try rejectIfVersioned(of: untyped)
             return try await body(untyped)

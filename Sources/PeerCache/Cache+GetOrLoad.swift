@@ -38,7 +38,7 @@ extension Cache {
     @usableFromInline
     func findOrLoad(_ bytes: [UInt8], oldIsFallback: Bool = false, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.get, since: start) }
+        defer { untyped.operationDurations.record(.get, since: start) }
         // Watch the pool before asking for a lease, because the pool may block before this task learns that it holds one.
         let process = untyped.cluster.health.process
         let priority = process.beginWatchingPool(atMost: untyped.descriptor.options.loadTimeout)

@@ -99,7 +99,7 @@ extension Cache {
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
     func recordGetManyDuration(since start: MonotonicTime) {
-        untyped.statistics.metrics.operations.record(.getMany, since: start)
+        untyped.operationDurations.record(.getMany, since: start)
     }
 
     /// Reads the keys in bulk. Returns the call's deadline and one result per key.
@@ -166,7 +166,7 @@ extension Cache {
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.set, since: start) }
+        defer { untyped.operationDurations.record(.set, since: start) }
         do {
             var pairs: [BatchWriter.Pair] = []
             for (key, value) in values {
@@ -188,7 +188,7 @@ extension Cache {
     /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
     public func removeMany(_ keys: some Sequence<Key>) async throws {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.remove, since: start) }
+        defer { untyped.operationDurations.record(.remove, since: start) }
         do {
             try checkVersion(nil)
             var pairs: [BatchWriter.Pair] = []

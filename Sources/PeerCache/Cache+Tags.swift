@@ -14,7 +14,7 @@ extension Cache {
     ///   `.incompatibleCache` if there are more than seven tags and a member runs a PeerCache version that cannot store that many.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.set, since: start) }
+        defer { untyped.operationDurations.record(.set, since: start) }
         do {
             try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.descriptor.tagsToWrite(tags))
         } catch {

@@ -92,7 +92,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     @usableFromInline
     func set(bytes: [UInt8], _ value: Value, ttl: Duration?) async throws {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.set, since: start) }
+        defer { untyped.operationDurations.record(.set, since: start) }
         do {
             try await write(bytes, value, ttl: ttl)
         } catch {
@@ -145,7 +145,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     private func remove(_ key: Key, version: UInt64?) async throws {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.remove, since: start) }
+        defer { untyped.operationDurations.record(.remove, since: start) }
         do {
             try checkVersion(version)
             let bytes = key.keyBytes
@@ -270,7 +270,7 @@ extension Cache {
     @usableFromInline
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.get, since: start) }
+        defer { untyped.operationDurations.record(.get, since: start) }
         do {
             return try await findWithoutMetrics(bytes)
         } catch {
@@ -281,7 +281,7 @@ extension Cache {
     @usableFromInline
     func findIfPresent(_ bytes: [UInt8]) async throws -> Value? {
         let start = ClusterClock.monotonicNow
-        defer { untyped.statistics.metrics.operations.record(.get, since: start) }
+        defer { untyped.operationDurations.record(.get, since: start) }
         do {
             let deadline = try await untyped.preconditions.prepare(bytes)
             let key = untyped.descriptor.key(bytes)

@@ -1,6 +1,10 @@
-/// Holds the current `Routing`. A membership change replaces it off the hot path. Requests only hold a lock briefly to read it.
+/// Holds the current `Routing`. A membership change replaces it off the hot path.
+///
+/// Each thread reads its own copy. Copies are created and removed only under the lock of `current`, so once any thread has seen a new
+/// routing, no thread can get the old one.
 package final class RoutingTable: Sendable {
     private let current: Lock<Routing>
+    private let copies = ThreadCopies<Routing>()
     private let changes: ChangeSignal
 
     init(_ first: Routing, changes: ChangeSignal) {
@@ -8,10 +12,21 @@ package final class RoutingTable: Sendable {
         self.changes = changes
     }
 
-    package var routing: Routing { current.withLock { $0 } }
+    package var routing: Routing { copies.current ?? makeCopy() }
+
+    private func makeCopy() -> Routing {
+        current.withLock { current in
+            let routing = Routing(placement: current.placement, me: current.me, view: current.view)
+            copies.setCurrent(routing)
+            return routing
+        }
+    }
 
     package func publish(_ routing: Routing) {
-        current.withLock { $0 = routing }
+        current.withLock { current in
+            copies.removeAll()
+            current = routing
+        }
         changes.notify()
     }
 

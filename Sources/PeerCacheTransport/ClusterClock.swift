@@ -6,6 +6,11 @@ package final class ClusterClock: Sendable {
     private let time: Lock<ClusterTime>
     /// A copy of `time.offset` that can be read without the lock.
     private let offset: Atomic<ClockOffset>
+    /// The highest reading that this peer has created or merged. Requests read and raise it without the lock.
+    ///
+    /// Always load it before `offset`. ``adoptClusterTime()`` stores the two in the opposite order, so a thread that still sees the old
+    /// offset has also seen the old reading, and has to repeat its compare-and-exchange.
+    private let latest = Atomic<ClockReading>(.zero)
     private let wall: @Sendable () -> WallTime
     private let suspended = Atomic<TimeSpan>(suspendedNow)
     private let testClock: TestClock?
@@ -27,11 +32,12 @@ package final class ClusterClock: Sendable {
         self.time = Lock(time)
     }
 
-    /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
+    /// Returns the monotonic time and the hybrid clock's reading. This writes no shared memory.
     package func now() -> Instant {
         let now = Self.monotonicNow
-        let adjusted = Self.adjust(now, testClock)
-        return Instant(monotonic: now, reading: time.withLock { $0.reading(at: adjusted) })
+        let last = latest.load(ordering: .sequentiallyConsistent)
+        let time = offset.load(ordering: .relaxed).time(at: Self.adjust(now, testClock))
+        return Instant(monotonic: now, reading: max(last, ClockReading(at: time)))
     }
 
     /// Like ``now()``, but the monotonic time follows the test clock too, so that tests can trigger load timeouts.
@@ -67,7 +73,22 @@ package final class ClusterClock: Sendable {
 
     /// Returns a new clock reading. It is greater than `clock` and greater than all of this peer's earlier readings.
     package func nextReading(above clock: ClockReading) -> ClockReading {
-        time.withLock { $0.nextReading(above: clock, at: adjustedNow) }
+        let now = adjustedNow
+        return updateLatest { last in
+            var hybridClock = HybridLogicalClock()
+            return hybridClock.nextReading(above: max(last, clock), at: offset.load(ordering: .relaxed).time(at: now))
+        }
+    }
+
+    /// Replaces the latest reading atomically, and returns the new one. `next` is called again if another thread was faster.
+    private func updateLatest(_ next: (ClockReading) -> ClockReading) -> ClockReading {
+        while true {
+            let last = latest.load(ordering: .sequentiallyConsistent)
+            let reading = next(last)
+            if reading == last || latest.compareExchange(expected: last, desired: reading, ordering: .sequentiallyConsistent).exchanged {
+                return reading
+            }
+        }
     }
 
     /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limit`. The method checks the reading
@@ -117,10 +138,16 @@ package final class ClusterClock: Sendable {
 
     /// Adopts the cluster's time after a handshake showed that this peer's clock must be reset. See ``ClusterTime/restart(at:)``.
     package func adoptClusterTime() -> Bool {
-        updateTime { $0.restart(at: adjustedNow) }
+        time.withLock { time in
+            let now = adjustedNow
+            guard time.restart(at: now) else { return false }
+            offset.store(time.offset, ordering: .relaxed)
+            latest.store(time.reading(at: now), ordering: .sequentiallyConsistent)
+            return true
+        }
     }
 
-    /// Changes `time` under its lock, and keeps the lock-free copy of its offset up to date.
+    /// Changes `time` under its lock, and publishes its offset and any reading that it has merged.
     private func updateTime<Result>(_ body: (inout ClusterTime) -> Result) -> Result {
         time.withLock { time in
             let before = time.offset
@@ -128,6 +155,9 @@ package final class ClusterClock: Sendable {
             if time.offset != before {
                 offset.store(time.offset, ordering: .relaxed)
             }
+            // The reading at the monotonic clock's origin does not depend on the current time.
+            let merged = time.reading(at: .zero)
+            _ = updateLatest { max($0, merged) }
             return result
         }
     }

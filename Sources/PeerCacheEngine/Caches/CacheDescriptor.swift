@@ -12,9 +12,10 @@ package final class CacheDescriptor: Sendable {
     package let failure: (any Error)?
 
     package let options: any CacheSettings
-    /// `copies` and `ackedBy` are copied from `options`, because every request reads them and access through the existential is slow.
+    /// These three are copied from `options`, because every request reads them and access through the existential is slow.
     package let copies: Int
     package let ackedBy: Int
+    let ttl: Duration?
     /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
     package let quorumSizes: QuorumSizes?
     /// Whether the near cache is used. It is off after a failed registration, because existing entries may have a different value type.
@@ -53,6 +54,7 @@ package final class CacheDescriptor: Sendable {
         self.options = options
         copies = options.copies
         ackedBy = options.ackedBy
+        ttl = options.ttl
         quorumSizes = definition.strictSupport?.quorumSizes
         usesNear = failure == nil && options.effectiveNearFor > .zero
         nearFor = usesNear ? TimeSpan(options.effectiveNearFor).roundedUpToMilliseconds : .zero

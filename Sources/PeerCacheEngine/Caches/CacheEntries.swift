@@ -4,6 +4,7 @@ package final class CacheEntries: Sendable {
     private static let copyAttemptsMax = 3
 
     private let cluster: Cluster
+    private let clock: ClusterClock
     private let cache: CacheDescriptor
     package let store: ByteStore
 
@@ -12,6 +13,7 @@ package final class CacheEntries: Sendable {
 
     init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore) {
         self.cluster = cluster
+        clock = cluster.clock
         self.cache = cache
         self.store = store
     }
@@ -22,8 +24,8 @@ package final class CacheEntries: Sendable {
         if let explicitTTL {
             return explicitTTL
         }
-        guard let cacheTTL = cache.options.ttl else { return nil }
-        return cache.jitter.shorten(cacheTTL, hash: hash, clock: cluster.clock.reading())
+        guard let cacheTTL = cache.ttl else { return nil }
+        return cache.jitter.shorten(cacheTTL, hash: hash, clock: clock.reading())
     }
 
     /// Returns `now` plus the stale window. The store keeps a value until its stale window ends, so a lookup with this later time finds
@@ -41,7 +43,7 @@ package final class CacheEntries: Sendable {
         withTags: Bool = false,
         _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
-        let now = orExpired ? cluster.clock.tick() : freshnessCutoff(at: cluster.clock.tick())
+        let now = orExpired ? clock.tick() : freshnessCutoff(at: clock.tick())
         return store.visit(cache.id(key.hash), key.bytes.bytes, now: now, upTo: limit, withTags: withTags, body)
     }
 
@@ -88,7 +90,7 @@ package final class CacheEntries: Sendable {
             var bytes = ByteBuffer()
             var result = ReadResult.miss
             bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
-                let now = cluster.clock.tick()
+                let now = clock.tick()
                 let cutoff = orExpired ? now : freshnessCutoff(at: now)
                 result = key.withView { view in
                     store.copy(cache.id(key.hash), view.bytes.bytes, into: target, now: cutoff, withTags: true)
@@ -125,7 +127,7 @@ package final class CacheEntries: Sendable {
     /// Stores content under a new stamp. `makeStamp` receives the key's latest known stamp, and can return `nil` to cancel the write.
     package func write(_ content: ContentView, to key: KeyView, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
         let id = cache.id(key.hash)
-        let now = cluster.clock.tick()
+        let now = clock.tick()
         return switch content {
         case .value(let value, let ttl, _, let tags):
             store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, makeStamp: makeStamp)
@@ -140,7 +142,7 @@ package final class CacheEntries: Sendable {
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = cache.id(key.hash)
-        let now = cluster.clock.tick()
+        let now = clock.tick()
         // A fill is normally a loaded value, so it shows that the cache has a loader. But values from a backing store are fills too.
         if case .value(_, _, .fill, _) = content, !cache.hasBackingStore, !hasStoredLoadedValue.load(ordering: .relaxed) {
             hasStoredLoadedValue.store(true, ordering: .relaxed)
@@ -218,7 +220,7 @@ package final class CacheEntries: Sendable {
 
     /// Returns how and when the key's previous entry left the local store. This locks the store for a single lookup.
     func removalRecord(_ key: HashedKey) -> RemovalRecord? {
-        let cutoff = freshnessCutoff(at: cluster.clock.tick())
+        let cutoff = freshnessCutoff(at: clock.tick())
         return key.withView { store.lastRemoval(cache.id(key.hash), $0.bytes.bytes, now: cutoff) }
     }
 }

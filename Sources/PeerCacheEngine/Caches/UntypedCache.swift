@@ -19,6 +19,7 @@ package final class UntypedCache: Sendable {
 
     package let entries: CacheEntries
     package let statistics: CacheStatistics
+    package let operationDurations: StripedHistograms<CacheMetrics.Operation>
     package let nearCache: NearEntries
     let hitChecker: NearHitChecker
     package let inputs: InputTracker
@@ -73,6 +74,7 @@ package final class UntypedCache: Sendable {
         descriptor = localLayer.descriptor
         entries = localLayer.entries
         statistics = localLayer.statistics
+        operationDurations = localLayer.statistics.metrics.operations
         nearCache = localLayer.nearCache
         hitChecker = localLayer.hitChecker
         inputs = localLayer.inputs

@@ -7,6 +7,7 @@ package final class CacheClient: KeyReader {
     let cache: CacheDescriptor
     let pendingRemovals: PendingRemovals
     let statistics: CacheStatistics
+    private let counters: StripedCounters<CacheCounter>
     let preconditions: CallPreconditions
     let inputs: InputTracker
     let fences: InvalidationFences
@@ -36,6 +37,7 @@ package final class CacheClient: KeyReader {
         self.cache = cache
         self.pendingRemovals = pendingRemovals
         self.statistics = statistics
+        counters = statistics.counters
         self.preconditions = preconditions
         self.inputs = inputs
         self.fences = fences
@@ -124,7 +126,7 @@ package final class CacheClient: KeyReader {
         let deadline = ClusterClock.monotonicNow + cluster.callTimeout
         do {
             try preconditions.checkSize(value)
-            statistics.counters.add(.sets)
+            counters.add(.sets)
             let sequenceNumber = pendingRemovals.sequenceNumber
             return try await derivedValues.changing(.keys([key.hash])) {
                 let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key)
@@ -140,7 +142,7 @@ package final class CacheClient: KeyReader {
     }
 
     package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> WriteReceipt {
-        statistics.counters.add(.removes)
+        counters.add(.removes)
         let sequenceNumber = pendingRemovals.sequenceNumber
         return try await derivedValues.changing(.keys([key.hash])) {
             let written = try await consistency.write(.tombstone(version: version), to: key)

@@ -4,10 +4,12 @@ package final class CallPreconditions: Sendable {
     private static let timeAfterStartMin = TimeSpan.milliseconds(100)
 
     private let cluster: Cluster
+    private let lifecycle: PeerLifecycle
     private let cache: CacheDescriptor
 
     init(cluster: Cluster, cache: CacheDescriptor) {
         self.cluster = cluster
+        lifecycle = cluster.lifecycle
         self.cache = cache
     }
 
@@ -19,11 +21,11 @@ package final class CallPreconditions: Sendable {
         if let failure = cache.failure {
             throw failure
         }
-        if cluster.lifecycle.isRunning {
+        if lifecycle.isRunning {
             return .distantFuture
         }
         let deadline = cluster.makeDeadline().time
-        try await cluster.lifecycle.waitUntilStarted()
+        try await lifecycle.waitUntilStarted()
         return max(deadline, ClusterClock.monotonicNow + Self.timeAfterStartMin)
     }
 

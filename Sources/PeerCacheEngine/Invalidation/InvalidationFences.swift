@@ -4,6 +4,7 @@ package final class InvalidationFences: Sendable {
     private let cache: CacheDescriptor
     private let store: ByteStore
     package let pendingRemovals: PendingRemovals
+    private let recentInvalidations: RecentInvalidations
     private let dependencyNode: DependencyGraph.Node
 
     init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore, pendingRemovals: PendingRemovals, dependencyNode: DependencyGraph.Node)
@@ -12,12 +13,13 @@ package final class InvalidationFences: Sendable {
         self.cache = cache
         self.store = store
         self.pendingRemovals = pendingRemovals
+        recentInvalidations = pendingRemovals.recent
         self.dependencyNode = dependencyNode
     }
 
     package func invalidationFence(for key: HashedKey) -> InvalidationFence {
         InvalidationFence(
-            keyStamp: pendingRemovals.recent.entry(for: key.hash)?.stamp ?? .zero,
+            keyStamp: recentInvalidations.entry(for: key.hash)?.stamp ?? .zero,
             hasPendingTags: pendingRemovals.hasTags(in: cache.index)
         )
     }
@@ -57,7 +59,7 @@ package final class InvalidationFences: Sendable {
                 return true
             }
             // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
-            guard let recent = pendingRemovals.recent.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
+            guard let recent = recentInvalidations.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
             return recent.stamp.time + ByteStore.tombstoneLifetime > cluster.time
         }
     }

@@ -63,6 +63,8 @@ package final class SingleFlight: WaitQueue {
     }
 
     private let state: Lock<State>
+    /// A copy of the coalescer's count, which every write reads.
+    private let loadCount = Atomic(0)
     private let cache: CacheDescriptor
     private let tasks: TaskOwner
     private let timers: TaskOwner
@@ -102,7 +104,8 @@ package final class SingleFlight: WaitQueue {
                     canLoad: miss.canLoad
                 )
             }
-            state.coalescer.handle(
+            step(
+                &state,
                 .miss(
                     miss.key,
                     waiter: id,
@@ -183,7 +186,7 @@ package final class SingleFlight: WaitQueue {
         let waiting = state.withLock { state in
             let waiting = state.waiting.removeValue(forKey: id)
             if waiting != nil || releasesLease {
-                state.coalescer.handle(.abandoned(waiter: id), now: now, into: &effects)
+                step(&state, .abandoned(waiter: id), now: now, into: &effects)
             }
             return waiting
         }
@@ -283,7 +286,7 @@ package final class SingleFlight: WaitQueue {
             guard let lease = state.coalescer.lease(of: holder), let granted = state.grants.removeValue(forKey: lease) else { return nil }
             var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
             let waiterID = state.enter { result in completion(result) }
-            state.coalescer.handle(.delivered(by: holder, waiter: waiterID), now: now, into: &effects)
+            step(&state, .delivered(by: holder, waiter: waiterID), now: now, into: &effects)
             return granted.load
         }
         guard let load else {
@@ -317,16 +320,22 @@ package final class SingleFlight: WaitQueue {
 
     var isShuttingDown: Bool { tasks.isStopped }
 
-    package var count: Int { state.withLock { $0.coalescer.count } }
+    package var count: Int { loadCount.load(ordering: .sequentiallyConsistent) }
 
     private static var stopped: EngineError { EngineError(.shuttingDown, "The peer has stopped.") }
 
     // MARK: Effects
 
+    /// Passes an input to the coalescer, and publishes the number of loads before any effect can start a loader.
+    private func step(_ state: inout State, _ input: LoadCoalescer.Input, now: Instant, into effects: inout [LoadCoalescer.Effect]) {
+        state.coalescer.handle(input, now: now, into: &effects)
+        loadCount.store(state.coalescer.count, ordering: .sequentiallyConsistent)
+    }
+
     private func handle(_ input: LoadCoalescer.Input, load: (@Sendable (Stamp) async -> LoadResult)? = nil) {
         let now = clock.nowForLoads()
         var effects: [LoadCoalescer.Effect] = []
-        state.withLock { $0.coalescer.handle(input, now: now, into: &effects) }
+        state.withLock { step(&$0, input, now: now, into: &effects) }
         perform(effects, load: load)
     }
 
@@ -386,7 +395,7 @@ package final class SingleFlight: WaitQueue {
         let input = LoadCoalescer.Input.finished(lease: lease, outcome: outcome(of: result))
         state.withLock { state in
             state.tasks[lease] = nil
-            state.coalescer.handle(input, now: clock.nowForLoads(), into: &effects)
+            step(&state, input, now: clock.nowForLoads(), into: &effects)
         }
         for case .resume(let waiters, _) in effects {
             // A waiter for which the result is too old moves to a newer load, and gets that load's result instead.
@@ -429,7 +438,8 @@ package final class SingleFlight: WaitQueue {
         state.withLock { state in
             guard state.waiting[id] != nil else { return }
             state.waiting[id]?.retryIfStale = nil
-            state.coalescer.handle(
+            step(
+                &state,
                 .miss(
                     miss.key,
                     waiter: id,

@@ -7,6 +7,7 @@ package final class KeyOwner: Sendable {
     let cache: CacheDescriptor
     let store: ByteStore
     package let replicator: Replicator
+    private let recentReads: RecentReads
     package let writes: WriteTracking
     package let backingStore: (any BackingStore)?
     package let observers: [any WriteObserver]
@@ -39,6 +40,7 @@ package final class KeyOwner: Sendable {
         self.cache = cache
         self.store = store
         self.replicator = replicator
+        recentReads = replicator.recentReads
         self.writes = writes
         self.backingStore = backingStore
         self.observers = observers
@@ -92,7 +94,7 @@ package final class KeyOwner: Sendable {
     /// Records a read. Reads are reported to the replicas, so that they do not evict the key (`protocol.md, "Isolation of caches"`).
     func recordRead(_ hash: UInt64) {
         if cache.copies > 1 {
-            replicator.recentReads.record(cache.id(hash))
+            recentReads.record(cache.id(hash))
         }
         statistics.auditSampler?.recordRead(hash)
     }
