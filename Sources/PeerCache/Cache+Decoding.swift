@@ -28,6 +28,13 @@ extension Cache {
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode a stored value.
     /// - Parameter token: A token taken before the read. If the key has been invalidated since then, the near cache rejects the value.
     func value(of found: FoundValue, _ key: HashedKey, token: NearStore.Token?) -> Value? {
+        let token = untyped.nearCache.mayKeep(found) ? token : nil
+        if let token, let value = alreadyDecodedValue(key, stamp: found.stamp) {
+            if found.isCacheable {
+                insertIntoNearCache(found, key, token: token, isWrite: false) { value }
+            }
+            return value
+        }
         var compact = found
         compact.bytes = found.bytes.compacted()
         guard let value = decode(compact.bytes) else {
@@ -35,10 +42,17 @@ extension Cache {
             let original = found.object.flatMap { $0 as? NearBox<Value> }
             return original?.value
         }
-        if found.isCacheable, let token {
+        if let token {
             insertIntoNearCache(compact, key, token: token, isWrite: false) { value }
         }
         return value
+    }
+
+    /// Returns the value in a near-cache entry that has expired, is suspended, or was added by a concurrent read.
+    private func alreadyDecodedValue(_ key: HashedKey, stamp: Stamp) -> Value? {
+        guard near.storesDecodedValues, let object = untyped.nearCache.object(for: key, stamp: stamp) else { return nil }
+        guard let box = object as? NearBox<Value> else { return nil }
+        return box.value
     }
 
     /// - Parameter decoded: Returns the decoded value. It is called only if the near cache stores decoded values.
@@ -60,14 +74,6 @@ extension Cache {
             object = NearBox<Value>(value, tags: tags)
             byteCount = untyped.nearCache.decodedSize.charge(for: value, encodedBytes: codec.uncompressedByteCount(of: found.bytes))
         }
-        untyped.nearCache.keepNear(
-            object,
-            for: key,
-            bytes: byteCount + found.tags.bytes.count,
-            stamp: found.stamp,
-            ttl: found.ttl,
-            token: token,
-            isWrite: isWrite
-        )
+        untyped.nearCache.keepNear(object, of: found, for: key, bytes: byteCount + found.tags.bytes.count, token: token, isWrite: isWrite)
     }
 }

@@ -7,7 +7,6 @@ package final class Engine: Sendable {
         static let expiredEntries = 100_000
         static let sweptBytes = 32 << 20
         static let tagSweepWork = 500_000
-        static let nearEntries = 20_000
     }
 
     package let cluster: Cluster
@@ -29,6 +28,7 @@ package final class Engine: Sendable {
     package let batches: TaskOwner
     package let hotKeys = HotKeys()
     private let nearRenewer: NearRenewer
+    private let nearValidator: NearValidator
     private let nearRenewals: NearRenewalServer
     private let tagForwarder: TagRemovalForwarder
     private let lostSlots = LostSlotTracker()
@@ -80,6 +80,13 @@ package final class Engine: Sendable {
         )
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
         nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
+        nearValidator = NearValidator(
+            cluster: cluster,
+            caches: caches,
+            coherence: coherence,
+            server: nearRenewals,
+            bytesMax: memory.nearValidationBytes
+        )
 
         let replication = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
@@ -116,6 +123,7 @@ package final class Engine: Sendable {
             store: store,
             coherence: coherence,
             nearRenewer: nearRenewer,
+            nearValidator: nearValidator,
             replicator: replicator,
             writes: writes,
             pendingRemovals: pendingRemovals,
@@ -164,8 +172,8 @@ package final class Engine: Sendable {
         _ = store.expire(now: now, entriesMax: TickLimits.expiredEntries)
         _ = store.sweep(now: now, bytesMax: TickLimits.sweptBytes)
         store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
-        _ = coherence.near.sweep(now: ClusterClock.monotonicNow.roundedDownToMilliseconds, entriesMax: TickLimits.nearEntries)
 
+        nearValidator.tick()
         nearRenewer.tick()
         removalRetrier.tick()
         plugins.send(.tick)

@@ -38,6 +38,7 @@ package struct MemoryBudget: Sendable {
     // MARK: Queues
 
     var pendingRemovalBytes: Int { totalBytes / 16 }
+    var nearValidationBytes: Int { totalBytes / 64 }
     var journalBytes: Int { totalBytes / 64 }
     var invalidationLogBytes: Int { min(totalBytes / 64, Self.invalidationLogBytesMax) }
 

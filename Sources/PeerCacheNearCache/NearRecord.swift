@@ -112,6 +112,9 @@ struct NearRecord {
 
     var expires: MonotonicTime { lifetime.expires }
     var epoch: UInt16 { lifetime.epoch }
+    var isSuspended: Bool { expires == NearStore.suspendedExpiry }
+    /// A copy of the key.
+    var key: [UInt8] { keyWords.key }
     var clock: ClockReading { ClockReading(rawValue: words[Word.clock]) }
     var stamp: Stamp { Stamp(clock: clock, origin: UInt32(truncatingIfNeeded: words[Word.originAndCost])) }
     /// The entry's cost in bytes: `encodedBytes + key.count` + ``NearStore/overheadBytes``.

@@ -27,7 +27,8 @@ struct NearShard {
         fileprivate(set) var count = 0
         /// The position of the next record that the CLOCK algorithm examines.
         fileprivate var hand = 0
-        fileprivate var sweepPosition = 0
+        /// The sweep has examined the records from this position on. It is `Int.max` between two passes.
+        fileprivate var sweepPosition = Int.max
         fileprivate var sketch = NearSketch()
         /// The key hashes are divided into 4,096 ranges with one watermark each. These are the watermarks of this shard's ranges.
         fileprivate let watermarks: UnsafeMutableBufferPointer<Watermark>
@@ -208,19 +209,17 @@ struct NearShard {
         }
     }
 
-    /// Examines the next `budget` records and removes the invalid ones. Returns whether the sweep has reached the end of the shard.
-    func sweep(_ budget: inout Int, isCurrent: (NearRecord) -> Bool, unlinked: inout NearRetired) -> Bool {
-        while budget > 0, state.pointee.sweepPosition < count {
-            budget -= 1
-            if isCurrent(record(state.pointee.sweepPosition)) {
-                state.pointee.sweepPosition += 1
-            } else {
-                remove(state.pointee.sweepPosition, unlinked: &unlinked)  // Another record moves into this position.
-            }
+    /// Returns the position of the next record to sweep, or `nil` at the end of a pass.
+    ///
+    /// The sweep runs backwards. A removal moves the last record to a lower position, so a forward sweep could miss that record.
+    func nextSweepPosition() -> Int? {
+        let remaining = min(state.pointee.sweepPosition, count)
+        guard remaining > 0 else {
+            state.pointee.sweepPosition = .max
+            return nil
         }
-        guard state.pointee.sweepPosition >= count else { return false }
-        state.pointee.sweepPosition = 0
-        return true
+        state.pointee.sweepPosition = remaining - 1
+        return remaining - 1
     }
 
     /// Removes all records, but keeps the watermarks.
@@ -233,7 +232,6 @@ struct NearShard {
         withWriteSection { table = NearTable(slotCount: NearTable.slotsMin) }
         state.pointee.count = 0
         state.pointee.hand = 0
-        state.pointee.sweepPosition = 0
     }
 
     /// Keeps the sequence number odd while `body` runs, so that lock-free readers retry. The caller must hold the shard's lock.

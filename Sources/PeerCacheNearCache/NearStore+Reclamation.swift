@@ -32,6 +32,11 @@ extension NearStore {
         }
     }
 
+    /// Destroys the entries that readers could still see when they were removed. Call this regularly, because no write may follow.
+    package func releaseRetired() {
+        retire(NearRetired(), mayWait: false)
+    }
+
     private func reclaim() {
         let free = self.retired.withLock { pending in
             guard !pending.isEmpty else { return [NearRetired]() }

@@ -41,7 +41,7 @@ extension NearStore {
     /// - Parameters:
     ///   - key: The key. Nothing is stored if the key exceeds 65,535 bytes.
     ///   - encodedBytes: The size of the encoded value. The entry's cost is `encodedBytes + key.count` + ``overheadBytes``.
-    ///   - expires: The expiry, or `.distantFuture` for none. It is rounded down to whole milliseconds.
+    ///   - expires: The expiry, or `.distantFuture` for none, or ``suspendedExpiry``. It is rounded down to whole milliseconds.
     ///   - deadline: The time up to which the expiry can be extended, or `nil` if it cannot be extended.
     ///   - token: A ``Token`` that was taken before the value was requested. If no key in the same hash range has been invalidated since
     ///     then, the value may be older than the range's watermark. Without this exception, old invalidations of other keys would keep a
@@ -99,7 +99,7 @@ extension NearStore {
         shard.lock.lock()
         defer { shard.lock.unlock() }
 
-        if mayBeStale(request, in: shard) {
+        if mayBeStale(hash: request.hash, cache: request.cache, stamp: request.stamp, token: request.token, in: shard) {
             return .done(.superseded)
         }
         if let position = shard.position(hash: request.hash, cache: request.cache, key: request.key) {
@@ -135,17 +135,17 @@ extension NearStore {
     }
 
     /// Returns whether an invalidation, a clear or a change of epoch may have outdated the value. The caller must hold the shard's lock.
-    private func mayBeStale(_ request: Request, in shard: NearShard) -> Bool {
-        let watermark = shard.watermark(range: watermarkIndex(of: request.hash))
-        let isRangeUnchanged = request.token?.invalidationCount == watermark.invalidationCount
-        if !isRangeUnchanged, request.stamp < watermark.stamp {
+    func mayBeStale(hash: UInt64, cache: UInt16, stamp: Stamp, token: Token?, in shard: NearShard) -> Bool {
+        let watermark = shard.watermark(range: watermarkIndex(of: hash))
+        let isRangeUnchanged = token?.invalidationCount == watermark.invalidationCount
+        if !isRangeUnchanged, stamp < watermark.stamp {
             return true
         }
-        if request.stamp.clock <= clearWatermark(request.cache) {
+        if stamp.clock <= clearWatermark(cache) {
             return true
         }
-        guard let token = request.token else { return false }
-        return UInt64(token.epoch) != epoch(of: request.hash, in: request.cache)
+        guard let token else { return false }
+        return UInt64(token.epoch) != epoch(of: hash, in: cache)
     }
 
     private func isStorable(_ request: Request) -> Bool {
@@ -172,12 +172,13 @@ extension NearStore {
         for displaced in unlinked.records[firstDisplaced...] {
             releaseCapacity(displaced)
         }
+        scheduleSweep(after: request.deadline)
     }
 
     /// A snapshot of a key's invalidation state. An insertion uses it to detect invalidations that happened while a request was in flight.
     package struct Token: Sendable, Hashable {
         fileprivate let invalidationCount: UInt32
-        fileprivate let epoch: UInt16
+        let epoch: UInt16
         /// The time at which the token was taken. The value is known to have been current at that time or later.
         package let takenAt: MonotonicTime
     }

@@ -55,7 +55,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// The clock reading of each cache's latest clear. An entry whose stamp is at or below that reading counts as a miss.
     let clearWatermarks: UnsafeMutablePointer<Atomic<ClockReading>>
     /// The epochs of all slots and caches. Incrementing an epoch invalidates all entries of that slot or cache. An entry stores its slot's
-    /// epoch plus its cache's epoch, and is a miss if that sum has changed. The sum repeats after 65,536 increments, but a sweep removes
+    /// epoch plus its cache's epoch, and is a miss if that sum has changed. The sum repeats after 65,536 increments, but a sweep suspends
     /// the stale entry before it could become valid again.
     private let slotEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
@@ -74,6 +74,10 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     let nextVictimShard = Atomic<Int>(0)
     /// A counter whose low bits select the shard that the sweep visits next.
     let sweepShard = Atomic<Int>(0)
+    /// The number of shards that the sweep's current pass has yet to finish.
+    let unsweptShards = Atomic<Int>(0)
+    /// The time at which the sweep's next pass has something to do.
+    let sweepDueAt = Atomic<MonotonicTime>(.distantFuture)
 
     /// - Parameter shards: The shard count, rounded up to a power of two in `1...256`. More shards reduce contention between writers, but
     ///   CLOCK needs about 16 entries per shard to choose good victims.
@@ -144,7 +148,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         for _ in 0..<Self.lockFreeAttemptsMax {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
             case .found(let match):
-                // This is the opposite of `isInvalidated`, for the words that the lookup has already read.
+                // This checks the same as `isInvalidated`, except that a suspended entry may be returned as an expired one.
                 let isValid = match.clock > clearWatermark(cache) && UInt64(match.lifetime.epoch) == epoch(of: hash, in: cache)
                 guard isValid, let object = UnsafeRawPointer(bitPattern: UInt(match.object)) else {
                     readers.leave(readerSlot)
@@ -234,7 +238,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         }
         let expires = min(newExpiry(record.clock), record.deadline)
         guard expires > now else { return false }
-        shard.table.setExpiry(expires, at: position)
+        shard.table.setLifetime(NearRecord.Lifetime(epoch: record.epoch, expires: expires), at: position)
         return true
     }
 
@@ -243,9 +247,13 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         record.deadline > now && !isInvalidated(record)
     }
 
-    /// Returns whether a record has been cleared or marked as possibly stale.
+    /// Returns whether a record has been cleared, suspended or marked as possibly stale.
     private func isInvalidated(_ record: NearRecord) -> Bool {
-        record.clock <= clearWatermark(record.cache) || UInt64(record.epoch) != epoch(of: record.hash, in: record.cache)
+        record.clock <= clearWatermark(record.cache) || record.isSuspended || hasOldEpoch(record)
+    }
+
+    func hasOldEpoch(_ record: NearRecord) -> Bool {
+        UInt64(record.epoch) != epoch(of: record.hash, in: record.cache)
     }
 
     // MARK: Missed invalidations
@@ -258,17 +266,19 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     }
 
     /// Turns all entries of these slots into misses, in O(slots). Responses that are still in flight for these slots will not be stored.
-    /// The entries keep their memory until they are swept or evicted.
+    /// The next sweep suspends the entries.
     package func markPossiblyStale(_ slots: some Sequence<Slot>) {
         for slot in slots {
             slotEpochs[slot.index].wrappingAdd(1, ordering: .releasing)
         }
+        requestSweep()
     }
 
     /// Like `markPossiblyStale(_:)` for all entries of a cache, in O(1).
     package func markPossiblyStale(cache: UInt16) {
         if Int(cache) < Self.cachesMax {
             cacheEpochs[Int(cache)].wrappingAdd(1, ordering: .releasing)
+            requestSweep()
         }
     }
 
@@ -288,6 +298,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         var seen = watermark.pointee.load(ordering: .relaxed)
         while seen < stamp.clock {
             seen = watermark.pointee.compareExchange(expected: seen, desired: stamp.clock, ordering: .relaxed).original
+            requestSweep()
         }
     }
 

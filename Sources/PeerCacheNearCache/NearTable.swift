@@ -95,11 +95,9 @@ struct NearTable {
         NearRecord(record(position), deadline: deadlines[position])
     }
 
-    /// Changes a record's expiry. The caller must hold the shard's lock. Readers need not retry, because only one word changes.
-    func setExpiry(_ expires: MonotonicTime, at position: Int) {
-        let word = record(position) + NearRecord.Word.lifetime
-        let epoch = NearRecord.Lifetime(bits: word.pointee.load(ordering: .relaxed)).epoch
-        word.pointee.store(NearRecord.Lifetime(epoch: epoch, expires: expires).bits, ordering: .relaxed)
+    /// The caller must hold the shard's lock. Readers need not retry, because only one word changes.
+    func setLifetime(_ lifetime: NearRecord.Lifetime, at position: Int) {
+        record(position)[NearRecord.Word.lifetime].store(lifetime.bits, ordering: .relaxed)
     }
 
     func put(_ record: NearRecord, at position: Int, referenceBit: UInt8 = 0) {

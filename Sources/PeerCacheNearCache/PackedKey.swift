@@ -21,6 +21,16 @@ struct PackedKey {
         var keyBytes: Int { Int(UInt16(truncatingIfNeeded: header &>> PackedKey.lengthShift)) }
         /// The address of a key that is not stored inline.
         var keyAddress: UnsafeRawPointer? { UnsafeRawPointer(bitPattern: UInt(first)) }
+
+        /// Unpacks the key.
+        var key: [UInt8] {
+            guard keyBytes <= NearRecord.inlineKeyBytesMax else {
+                return Array(UnsafeRawBufferPointer(start: keyAddress, count: keyBytes))
+            }
+            let last = header &>> PackedKey.lastKeyBytesShift
+            let words = SIMD4(first.littleEndian, second.littleEndian, last.littleEndian, 0)
+            return withUnsafeBytes(of: words) { Array($0.prefix(keyBytes)) }
+        }
     }
 
     private static let wordBytes = 8

@@ -157,6 +157,12 @@ void   peercache__near_renewal__init
   static const Peercache__NearRenewal init_value = PEERCACHE__NEAR_RENEWAL__INIT;
   *message = init_value;
 }
+void   peercache__near_validation__init
+                     (Peercache__NearValidation         *message)
+{
+  static const Peercache__NearValidation init_value = PEERCACHE__NEAR_VALIDATION__INIT;
+  *message = init_value;
+}
 void   peercache__near_reads__init
                      (Peercache__NearReads         *message)
 {
@@ -2862,7 +2868,7 @@ const ProtobufCMessageDescriptor peercache__tag_removals__descriptor =
   (ProtobufCMessageInit) peercache__tag_removals__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors[2] =
+static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors[3] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2888,22 +2894,103 @@ static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    130,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearRenewal, validation),
+    &peercache__near_validation__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const ProtobufCIntRange peercache__near_renewal__number_ranges[1 + 1] =
+static const ProtobufCIntRange peercache__near_renewal__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 130, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor peercache__near_renewal__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearRenewal),
-  2,
+  3,
   peercache__near_renewal__field_descriptors,
   NULL, /* CODE_SIZE */
-  1,  peercache__near_renewal__number_ranges,
+  2,  peercache__near_renewal__number_ranges,
   (ProtobufCMessageInit) peercache__near_renewal__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor peercache__near_validation__field_descriptors[4] =
+{
+  {
+    NULL, /* CODE_SIZE */
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearValidation, cache),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearValidation, keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Peercache__NearValidation, n_clocks),
+    offsetof(Peercache__NearValidation, clocks),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED32,
+    offsetof(Peercache__NearValidation, n_origins),
+    offsetof(Peercache__NearValidation, origins),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const ProtobufCIntRange peercache__near_validation__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor peercache__near_validation__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  NULL,NULL,NULL,NULL, /* CODE_SIZE */
+  sizeof(Peercache__NearValidation),
+  4,
+  peercache__near_validation__field_descriptors,
+  NULL, /* CODE_SIZE */
+  1,  peercache__near_validation__number_ranges,
+  (ProtobufCMessageInit) peercache__near_validation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor peercache__near_reads__field_descriptors[3] =
@@ -2962,7 +3049,7 @@ const ProtobufCMessageDescriptor peercache__near_reads__descriptor =
   (ProtobufCMessageInit) peercache__near_reads__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descriptors[4] =
+static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descriptors[5] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3012,21 +3099,34 @@ static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    130,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearConfirmation, verdicts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const ProtobufCIntRange peercache__near_confirmation__number_ranges[1 + 1] =
+static const ProtobufCIntRange peercache__near_confirmation__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 130, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor peercache__near_confirmation__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearConfirmation),
-  4,
+  5,
   peercache__near_confirmation__field_descriptors,
   NULL, /* CODE_SIZE */
-  1,  peercache__near_confirmation__number_ranges,
+  2,  peercache__near_confirmation__number_ranges,
   (ProtobufCMessageInit) peercache__near_confirmation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -4,6 +4,7 @@ struct PeerServices {
     let store: ByteStore
     let coherence: NearCoherence
     let nearRenewer: NearRenewer
+    let nearValidator: NearValidator
     let replicator: Replicator
     let writes: WriteTracking
     let pendingRemovals: PendingRemovals

@@ -21,6 +21,7 @@ package final class UntypedCache: Sendable {
     package let statistics: CacheStatistics
     package let operationDurations: StripedHistograms<CacheMetrics.Operation>
     package let nearCache: NearEntries
+    let sharing: NearSharing
     let hitChecker: NearHitChecker
     package let inputs: InputTracker
     package let fences: InvalidationFences
@@ -73,6 +74,7 @@ package final class UntypedCache: Sendable {
         cluster = localLayer.cluster
         descriptor = localLayer.descriptor
         entries = localLayer.entries
+        sharing = localLayer.sharing
         statistics = localLayer.statistics
         operationDurations = localLayer.statistics.metrics.operations
         nearCache = localLayer.nearCache

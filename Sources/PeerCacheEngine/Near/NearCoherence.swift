@@ -169,6 +169,11 @@ package final class NearCoherence: Sendable {
         }
     }
 
+    /// Returns the sequence number of the latest invalidation for a reader.
+    func latestNumber(for peer: PeerID) -> UInt64 {
+        readerState(of: peer).number.load(ordering: .relaxed)
+    }
+
     /// Returns what a reader needs in order to verify that it has missed no change.
     /// - Parameter position: The position in the reader's ``NearRenewal``.
     func confirmation(for peer: PeerID, after position: UInt64) -> NearConfirmation {

@@ -6,17 +6,27 @@ package final class NearEntries: Sendable {
     package let near: NearStore
     package let coherence: NearCoherence
     private let nearRenewer: NearRenewer
+    private let validator: NearValidator
 
     package let decodedSize = DecodedSize()
     let sampler: NearSampler
 
-    init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore, near: NearStore, coherence: NearCoherence, nearRenewer: NearRenewer) {
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        near: NearStore,
+        coherence: NearCoherence,
+        nearRenewer: NearRenewer,
+        validator: NearValidator
+    ) {
         self.cluster = cluster
         self.cache = cache
         self.store = store
         self.near = near
         self.coherence = coherence
         self.nearRenewer = nearRenewer
+        self.validator = validator
         sampler = NearSampler(clock: cluster.clock, interval: cache.usesNear ? cache.options.nearSampling : 0)
     }
 
@@ -31,34 +41,48 @@ package final class NearEntries: Sendable {
         cache.usesNear ? near.token(hash: hash, cache: cache.index.value, now: ClusterClock.coarseNow) : nil
     }
 
+    /// Returns whether a value may be passed to ``keepNear(_:of:for:bytes:token:isWrite:)``. If it is not cacheable yet, it must come from
+    /// a store or an owner, because only then does its stamp identify it to the owner.
+    package func mayKeep(_ found: FoundValue) -> Bool {
+        if found.isCacheable {
+            return true
+        }
+        // An observer receives no invalidations, so no owner would validate its entries.
+        guard cache.renewsNearEntries, !cluster.isObserver else { return false }
+        return found.source == .own || found.source == .peer
+    }
+
+    /// Returns the object of the key's entry if it has this stamp, even if the entry could not serve a hit.
+    package func object(for key: HashedKey, stamp: Stamp) -> AnyObject? {
+        key.withView { near.object(hash: $0.hash, cache: cache.index.value, key: $0.bytes, stamp: stamp) }
+    }
+
     /// Adds an entry to the near cache. Its lifetime counts from the `token`, because the response may have been delayed.
-    /// - Parameter ttl: The value's remaining TTL, or `nil` if it does not expire.
-    package func keepNear(
-        _ object: AnyObject,
-        for key: HashedKey,
-        bytes: Int,
-        stamp: Stamp,
-        ttl: TimeToLive?,
-        token: NearStore.Token,
-        isWrite: Bool
-    ) {
+    ///
+    /// If the value is not cacheable, as during a takeover, the entry is suspended until its owner has validated it.
+    package func keepNear(_ object: AnyObject, of found: FoundValue, for key: HashedKey, bytes: Int, token: NearStore.Token, isWrite: Bool)
+    {
         let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
         let longestLifetime = max(cache.nearFor, renewableFor)
-        let lifetime = min(ttl?.timeSpan ?? .max, longestLifetime)
-        key.withView { key in
-            _ = near.insert(
+        let lifetime = min(found.ttl?.timeSpan ?? .max, longestLifetime)
+        let expires = found.isCacheable ? token.takenAt + min(cache.nearFor, lifetime) : NearStore.suspendedExpiry
+        let insertion = key.withView { key in
+            near.insert(
                 object,
                 hash: key.hash,
                 cache: cache.index.value,
                 key: key.bytes,
                 encodedBytes: bytes,
-                stamp: stamp,
-                expires: token.takenAt + min(cache.nearFor, lifetime),
+                stamp: found.stamp,
+                expires: expires,
                 deadline: token.takenAt + lifetime,
                 now: ClusterClock.coarseNow,
                 token: token,
                 isWrite: isWrite
             )
+        }
+        if insertion == .stored, !found.isCacheable {
+            validator.add(NearStore.SuspendedEntry(hash: key.hash, cache: cache.index.value, key: key.bytes, stamp: found.stamp))
         }
     }
 

@@ -18,8 +18,26 @@ struct NearRenewalServer: Sendable {
             reply.send(cluster.notOwner)
             return
         }
-        let confirmation = coherence.confirmation(for: reader, after: renewal.position)
+        let confirmation = confirmation(of: renewal, for: reader)
         reply.send(.body(ByteBuffer(bytes: confirmation.bytes)))
+    }
+
+    private func confirmation(of renewal: NearRenewal, for reader: PeerID) -> NearConfirmation {
+        guard let validation = renewal.validation else { return coherence.confirmation(for: reader, after: renewal.position) }
+        // Read the number first, so that every invalidation of a validated entry has a higher one.
+        let number = coherence.latestNumber(for: reader)
+        return NearConfirmation(number: number, position: renewal.position, verdicts: verdicts(on: validation, of: reader))
+    }
+
+    /// Compares a reader's suspended entries with the stored values. The reader may be this peer.
+    func verdicts(on validation: NearValidation, of reader: PeerID) -> [NearValidation.Verdict] {
+        let cache = validation.cache.withUnsafeBytes { caches[$0] }
+        let routing = cluster.routing
+        return validation.verdicts { key, stamp in
+            guard let cache, cache.descriptor.renewsNearEntries else { return .outdated }
+            let key = KeyView(bytes: key, hash: cache.descriptor.secret.hash(key))
+            return cache.sharing.validate(key, stamp, for: reader, routing)
+        }
     }
 
     /// Treats a peer's near-cache hits like reads of the stored values, which protects those values from eviction and refreshes them.

@@ -30,7 +30,7 @@ package final class NearRenewer: Sendable {
         let routing = cluster.routing
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
-        return coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
+        let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
             let confirmedAt = leases.withLock { leases in
                 leases[owner, default: NearLease()].recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
                 return leases[owner]?.confirmedAt ?? .zero
@@ -39,16 +39,28 @@ package final class NearRenewer: Sendable {
             let isOwner = owner == routing.me && replicator.acceptsWrites(key.hash)
             return (isOwner ? now : confirmedAt) + cache.nearFor
         }
+        // Until a renewal is confirmed, all expired entries from this owner are misses, so do not wait for the next tick.
+        if !isExtended, owner != routing.me {
+            renewIfDue(at: owner, now: now)
+        }
+        return isExtended
+    }
+
+    private func renewIfDue(at owner: PeerID, now: MonotonicTime) {
+        let interval = renewalInterval()
+        let renewal = leases.withLock { $0[owner]?.beginRenewal(now: now, interval: interval) }
+        if let renewal {
+            send(renewal, to: owner)
+        }
     }
 
     /// Sends the renewals that are due. Called every 100 ms.
     func tick() {
-        if leases.withLock({ $0.isEmpty }) {
-            return
-        }
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
+        let hasActiveLease = leases.withLock { leases in leases.values.contains { $0.isActive(at: now) } }
+        guard hasActiveLease else { return }
         let interval = renewalInterval()
         let routing = cluster.routing
-        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         let due = leases.withLock { leases in
             for owner in leases.keys where routing.placement.index(of: owner) == nil {
                 leases[owner] = nil

@@ -57,6 +57,20 @@ final class NearSharing: Sendable {
         }
     }
 
+    /// Checks whether a read would return the value with this stamp. If so, the reader is registered as it would be for that read.
+    func validate(_ key: KeyView, _ stamp: Stamp, for reader: PeerID, _ routing: Routing) -> NearValidation.Verdict {
+        guard routing.isOwned(key.hash), replicator.isServing(key.hash) else { return .notServed }
+        guard entries.storedInfo(key)?.stamp == stamp else { return .outdated }
+        if reader != routing.me {
+            let number = registerReader(key.hash, stamp, with: reader)
+            guard number != 0 else { return .notServed }
+        }
+        // Look again, because a write may have preceded the registration. This lookup also skips expired values and removed tags.
+        var freshStamp: Stamp?
+        _ = entries.visitStored(key, upTo: 0) { info, _ in freshStamp = info.stamp }
+        return freshStamp == stamp ? .current : .outdated
+    }
+
     /// Registers a reader for a value that has already been read. The store is not locked, so this returns 0 if the value has changed.
     func share(_ key: HashedKey, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         let number = registerReader(key.hash, stamp, with: other)

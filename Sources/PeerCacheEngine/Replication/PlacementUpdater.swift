@@ -108,9 +108,11 @@ package final class PlacementUpdater: Sendable {
         }
         cluster.table.publish(routing)
 
-        // Invalidate the near-cache entries of moved slots, because the new owners will not send invalidations for those entries. This must
+        // Stop using the near-cache entries of moved slots until the new owners have validated them and registered this peer. This must
         // follow `publish`. Before that call, a read could still fetch another entry from the old owner.
-        coherence.near.markPossiblyStale(moved)
+        if !moved.isEmpty {
+            coherence.near.markPossiblyStale(moved)
+        }
         plugins.send(.didChangePlacement(routing, before: old, moved: moved))
         replicator.send(effects)
         writes.journal.tick()

@@ -34,6 +34,11 @@ package struct NearLease: Sendable {
 
     private var isFull: Bool { readCount >= NearRenewal.readsMax || keyBytes >= Self.keyBytesMax }
 
+    /// Returns whether recent reads still call for renewals.
+    package func isActive(at now: MonotonicTime) -> Bool {
+        now < activeUntil
+    }
+
     /// Records a read for the next renewal. If that renewal is full, the read is not reported. A hot key is read again soon anyway.
     /// - Parameter clock: The clock reading in the stamp of the near-cache entry.
     package mutating func recordRead(of key: UnsafeRawBufferPointer, in cache: [UInt8], clock: ClockReading, now: MonotonicTime) {
@@ -54,7 +59,7 @@ package struct NearLease: Sendable {
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
     /// - Parameter interval: The time between two renewals.
     package mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
-        guard !isRenewalInFlight, now < activeUntil else { return nil }
+        guard !isRenewalInFlight, isActive(at: now) else { return nil }
         // A full renewal is sent early.
         if !isFull, let sentAt, now < sentAt + interval {
             return nil

@@ -22,12 +22,21 @@ package struct NearConfirmation: Hashable, Sendable {
     /// The slots that the owner has stopped serving since the position in the request, even if it serves them again now.
     package var lostSlots = SlotSet()
     package var removals: [Removals] = []
+    /// One verdict for each entry in the request's ``NearValidation``.
+    package var verdicts: [NearValidation.Verdict] = []
 
-    package init(number: UInt64, position: UInt64, lostSlots: SlotSet = SlotSet(), removals: [Removals] = []) {
+    package init(
+        number: UInt64,
+        position: UInt64,
+        lostSlots: SlotSet = SlotSet(),
+        removals: [Removals] = [],
+        verdicts: [NearValidation.Verdict] = []
+    ) {
         self.number = number
         self.position = position
         self.lostSlots = lostSlots
         self.removals = removals
+        self.verdicts = verdicts
     }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -37,11 +46,14 @@ package struct NearConfirmation: Hashable, Sendable {
             let tagCount = caches.reduce(0) { $0 + $1.n_tags }
             guard tagCount <= BulkInvalidationLog.tagsMax else { throw .tooManyItems }
             let removals = try caches.map(Removals.decode)
+            let verdicts = UnsafeRawBufferPointer(message.verdicts)
+            guard verdicts.count <= NearValidation.entriesMax else { throw .tooManyItems }
             return NearConfirmation(
                 number: message.number,
                 position: message.position,
                 lostSlots: try PayloadDecoder.slots(message.lost_slots),
-                removals: removals
+                removals: removals,
+                verdicts: verdicts.map { NearValidation.Verdict(rawValue: $0) ?? .outdated }
             )
         }
     }
@@ -54,6 +66,9 @@ package struct NearConfirmation: Hashable, Sendable {
                 message.lost_slots = arena.data(lostSlots.bytes)
             }
             (message.n_removals, message.removals) = arena.messages(removals.map { $0.encoded(in: arena) })
+            if !verdicts.isEmpty {
+                message.verdicts = arena.data(verdicts.map(\.rawValue))
+            }
         }
     }
 }

@@ -29,10 +29,13 @@ package struct NearRenewal: Hashable, Sendable {
     /// The position in the owner's ``BulkInvalidationLog`` up to which the reader has applied it, or 0 in the first request.
     package var position: UInt64
     package var reads: [Reads]
+    /// If this is set, the request only validates these entries. An older version ignores it, and returns no verdicts.
+    package var validation: NearValidation?
 
-    package init(position: UInt64 = 0, reads: [Reads] = []) {
+    package init(position: UInt64 = 0, reads: [Reads] = [], validation: NearValidation? = nil) {
         self.position = position
         self.reads = reads
+        self.validation = validation
     }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -42,7 +45,11 @@ package struct NearRenewal: Hashable, Sendable {
             let readCount = caches.reduce(0) { $0 + $1.n_clocks }
             guard readCount <= Self.readsMax else { throw .tooManyItems }
             let reads = try caches.map(Reads.decode)
-            return NearRenewal(position: message.position, reads: reads)
+            var renewal = NearRenewal(position: message.position, reads: reads)
+            if let validation = message.validation {
+                renewal.validation = try NearValidation(validation.pointee)
+            }
+            return renewal
         }
     }
 
@@ -50,6 +57,9 @@ package struct NearRenewal: Hashable, Sendable {
         PayloadEncoder.packed(peercache__near_renewal__init) { message, arena in
             message.position = position
             (message.n_reads, message.reads) = arena.messages(reads.map { $0.encoded(in: arena) })
+            if let validation {
+                message.validation = arena.repeated(CollectionOfOne(validation.encoded(in: arena))).start
+            }
         }
     }
 }

@@ -40,6 +40,7 @@ typedef struct Peercache__Caches Peercache__Caches;
 typedef struct Peercache__Cache Peercache__Cache;
 typedef struct Peercache__TagRemovals Peercache__TagRemovals;
 typedef struct Peercache__NearRenewal Peercache__NearRenewal;
+typedef struct Peercache__NearValidation Peercache__NearValidation;
 typedef struct Peercache__NearReads Peercache__NearReads;
 typedef struct Peercache__NearConfirmation Peercache__NearConfirmation;
 typedef struct Peercache__NearRemovals Peercache__NearRemovals;
@@ -493,10 +494,26 @@ struct  Peercache__NearRenewal
   uint64_t position;
   size_t n_reads;
   Peercache__NearReads **reads;
+  Peercache__NearValidation *validation;
 };
 #define PEERCACHE__NEAR_RENEWAL__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_renewal__descriptor) \
-    , 0, 0,NULL }
+    , 0, 0,NULL, NULL }
+
+
+struct  Peercache__NearValidation
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData cache;
+  ProtobufCBinaryData keys;
+  size_t n_clocks;
+  uint64_t *clocks;
+  size_t n_origins;
+  uint32_t *origins;
+};
+#define PEERCACHE__NEAR_VALIDATION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__near_validation__descriptor) \
+    , {0,NULL}, {0,NULL}, 0,NULL, 0,NULL }
 
 
 struct  Peercache__NearReads
@@ -520,10 +537,11 @@ struct  Peercache__NearConfirmation
   ProtobufCBinaryData lost_slots;
   size_t n_removals;
   Peercache__NearRemovals **removals;
+  ProtobufCBinaryData verdicts;
 };
 #define PEERCACHE__NEAR_CONFIRMATION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_confirmation__descriptor) \
-    , 0, 0, {0,NULL}, 0,NULL }
+    , 0, 0, {0,NULL}, 0,NULL, {0,NULL} }
 
 
 struct  Peercache__NearRemovals
@@ -617,6 +635,9 @@ void   peercache__tag_removals__init
 /* Peercache__NearRenewal methods */
 void   peercache__near_renewal__init
                      (Peercache__NearRenewal         *message);
+/* Peercache__NearValidation methods */
+void   peercache__near_validation__init
+                     (Peercache__NearValidation         *message);
 /* Peercache__NearReads methods */
 void   peercache__near_reads__init
                      (Peercache__NearReads         *message);
@@ -703,6 +724,9 @@ typedef void (*Peercache__TagRemovals_Closure)
 typedef void (*Peercache__NearRenewal_Closure)
                  (const Peercache__NearRenewal *message,
                   void *closure_data);
+typedef void (*Peercache__NearValidation_Closure)
+                 (const Peercache__NearValidation *message,
+                  void *closure_data);
 typedef void (*Peercache__NearReads_Closure)
                  (const Peercache__NearReads *message,
                   void *closure_data);
@@ -743,6 +767,7 @@ extern const ProtobufCMessageDescriptor peercache__caches__descriptor;
 extern const ProtobufCMessageDescriptor peercache__cache__descriptor;
 extern const ProtobufCMessageDescriptor peercache__tag_removals__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_renewal__descriptor;
+extern const ProtobufCMessageDescriptor peercache__near_validation__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_reads__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_confirmation__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_removals__descriptor;

@@ -42,7 +42,8 @@ struct LocalLayer {
             store: services.store,
             near: services.coherence.near,
             coherence: services.coherence,
-            nearRenewer: services.nearRenewer
+            nearRenewer: services.nearRenewer,
+            validator: services.nearValidator
         )
 
         sharing = NearSharing(
