@@ -19,10 +19,10 @@ struct DependenciesCommand: AsyncParsableCommand {
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of peers.") var peers = 5
-    @Option(help: "Invalidations per second, for all peers together.") var rate = 500
+    @Option(help: "Invalidations per second, for all peers together.") var rate = 200
     @Option(help: "Rounds. Results are medians.") var rounds = 3
     @Option(help: "Seconds per measurement in each round.") var seconds = 5
-    @Option(help: "Keys.") var keys = 2_500
+    @Option(help: "Keys.") var keys = 1_000
 
     private typealias Strings = Cache<Int, String>
     private static let callersPerPeer = 50

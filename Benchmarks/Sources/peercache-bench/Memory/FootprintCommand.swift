@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Logging
+import NIOCore
 import PeerCache
 
 /// Checks the manual's rule for a container's memory limit, with a full store and a full near cache.
@@ -10,7 +11,7 @@ struct FootprintCommand: AsyncParsableCommand {
         abstract: "Measures the peak memory of a process whose store and near cache are full, compared with the recommended limit.",
         discussion: """
             Each kind of value gets its own process with one peer. `product` is a struct of 1.2 kB. `number` is a single integer. \
-            `numbers` is an array that is eight times as large as its MessagePack encoding. `text` is a string that zstd compresses to \
+            `numbers` is an array that is eight times as large as its encoding. `text` is a string that zstd compresses to \
             less than a tenth. A single peer has no connections, so their eighth of the memory is subtracted from the limit.
             """
     )
@@ -21,6 +22,13 @@ struct FootprintCommand: AsyncParsableCommand {
         case numbers
         case text
     }
+
+    /// Takes one byte for each number, like MessagePack, but fills the store much sooner than a `Codable` codec.
+    private static let smallNumbers = ValueCodec<[Int]>(
+        name: "small-numbers",
+        encode: { ByteBuffer(bytes: $0.map { UInt8(clamping: $0) }) },
+        decode: { Array(buffer: $0).map { Int($0) } }
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "The peer's memory in MiB.") var memory = 256
@@ -57,7 +65,7 @@ struct FootprintCommand: AsyncParsableCommand {
         case .number:
             try await fill(.messagePack) { $0 }
         case .numbers:
-            try await fill(.messagePack) { Array(repeating: $0 % 100, count: 1000) }
+            try await fill(Self.smallNumbers) { Array(repeating: $0 % 100, count: 1000) }
         case .text:
             let template = (0..<200).map { "<td>KEY has item \($0 % 40)</td>" }.joined()
             let parts = template.components(separatedBy: "KEY")

@@ -15,8 +15,8 @@ struct BarChart {
 
     private static let columns = 3
     private static let panelWidth = 330
-    private static let nameWidth = 130
-    private static let barWidthMax = 125
+    private static let nameWidth = 138
+    private static let barWidthMax = 120
     private static let barHeight = 22
     private static let headingHeight = 44
     private static let margin = 14

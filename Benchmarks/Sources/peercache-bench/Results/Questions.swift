@@ -171,7 +171,7 @@ extension Question {
 
     private static let features = Question(
         title: "What do rate limits, channels and dependencies cost?",
-        method: "For the dependencies, five peers invalidate 500 keys per second in a cache from which another cache is built.",
+        method: "For the dependencies, five peers invalidate 200 keys per second in a cache from which another cache is built.",
         rows: [
             Row("Rate limiter, 50 callers", "limits.take.50.throughput", against: redis),
             Row("A message reaches nine other instances, median", "channels.all.p50"),

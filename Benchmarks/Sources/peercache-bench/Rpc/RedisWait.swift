@@ -49,30 +49,21 @@ final class RedisWait {
     }
 
     func run(clients: Int, seconds: Double) async throws -> LoadResult {
+        // Connect before the clock starts, because PeerCache's connections are already open too.
+        var channels: [any Channel] = []
+        for _ in 0..<clients {
+            channels.append(try await ClientBootstrap(group: group).connect(host: "127.0.0.1", port: server.port).get())
+        }
+
         let start = DispatchTime.now().uptimeNanoseconds
         let end = start + UInt64(seconds * 1e9)
-        let keys = keys
-        let value = value
-        let port = server.port
-        let loops = group
-        let recorded = try await withThrowingTaskGroup(of: [UInt64].self) { group in
-            for client in 0..<clients {
-                group.addTask {
-                    let handler = SetAndWait(keys: keys, value: value, seed: client, end: end)
-                    let bootstrap = ClientBootstrap(group: loops).channelInitializer { channel in
-                        channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(handler.take()) }
-                    }
-                    let channel = try await bootstrap.connect(host: "127.0.0.1", port: port).get()
-                    try await channel.closeFuture.get()
-                    return try handler.result()
-                }
-            }
-            var all: [UInt64] = []
-            for try await times in group {
-                all += times
-            }
-            return all
+        let runs = channels.enumerated().map { number, channel in
+            let client = SetAndWait(keys: keys, value: value, seed: number, end: end)
+            return channel.eventLoop.submit { try channel.pipeline.syncOperations.addHandler(client.take()) }
+                .flatMap { channel.closeFuture }
+                .flatMapThrowing { try client.result() }
         }
+        let recorded = try await EventLoopFuture.whenAllSucceed(runs, on: group.any()).get().joined()
         let elapsed = Double(DispatchTime.now().uptimeNanoseconds - start) / 1e9
         var latencies = Latencies()
         for time in recorded {
@@ -135,7 +126,7 @@ private final class SetAndWait: Sendable {
             state = UInt64(seed) &* 0x9E37_79B9_7F4A_7C15 | 1
         }
 
-        func channelActive(context: ChannelHandlerContext) {
+        func handlerAdded(context: ChannelHandlerContext) {
             next(context)
         }
 

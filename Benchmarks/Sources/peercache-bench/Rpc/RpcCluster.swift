@@ -67,7 +67,7 @@ final class RpcCluster {
 
     /// Waits until the cluster has formed, and then stores `count` keys that this process does not own.
     func fill(keys count: Int, value: ByteBuffer) async throws {
-        try await waitUntil("the processes become one cluster", seconds: 10) {
+        try await waitUntil("the processes become one cluster") {
             peer.snapshot().memberCount == memberCount && peer.readiness.isReady
         }
         try await Task.sleep(for: .milliseconds(1_000))  // Allow time for the other peers to agree on the placement.

@@ -26,7 +26,7 @@ enum ShopSettings {
 
     /// The near cache's entries get 7/64 of a peer's memory (see `MemoryBudget`).
     private static let nearBytesPerMegabyte = (1 << 20) * 7 / 64
-    /// What the near cache charges for an entry besides the encoded value, namely `NearStore.overheadBytes` and a key.
+    /// The near cache's charge for an entry besides the encoded value, namely `NearStore.overheadBytes` and a key.
     private static let nearOverheadBytes = 96 + 8
 
     /// Returns how many products the near cache holds for each MiB of a peer's memory.
