@@ -194,6 +194,7 @@ extension InMemoryChannel: ChannelCore {
         for write in writes {
             bytes.writeImmutableBuffer(write.bytes)
         }
+        loop.process?.activity.withLock { $0.socketWrites += 1 }
         remote.deliver(.bytes(bytes), from: loop)
         for write in writes {
             write.promise?.succeed()

@@ -87,6 +87,7 @@ final class InMemoryEventLoop: SimulatedEventLoop {
 
     @discardableResult
     func scheduleTask<T>(in delay: TimeAmount, _ task: @escaping @Sendable () throws -> T) -> Scheduled<T> {
+        process?.activity.withLock { $0.eventLoopTimers += 1 }
         let promise = makePromise(of: T.self)
         let timer = runtime.schedule(at: runtime.deadline(after: delay.nanoseconds)) {
             self.run {

@@ -16,6 +16,14 @@ package final class SimulatedProcess: Sendable {
         case blockedOnly(TaskPriority)
     }
 
+    /// Counts of the operations that dominate the CPU time of a real idle process.
+    package struct Activity: Sendable {
+        package var socketWrites = 0
+        package var eventLoopTimers = 0
+
+        package init() {}
+    }
+
     private enum Condition {
         case running
         case paused
@@ -71,6 +79,7 @@ package final class SimulatedProcess: Sendable {
     private static let tasksPerPreemption = 300
     private static let preemptionMax = Duration.milliseconds(10)
 
+    package let activity = Lock(Activity())
     let runtime: TestRuntime
     private let wallClockError: Duration
     private let state = Lock(State())
