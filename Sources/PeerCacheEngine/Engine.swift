@@ -190,7 +190,7 @@ package final class Engine: Sendable {
 
     /// Cancels all background tasks, and prevents new ones from starting.
     package func cancelTasks() {
-        for tasks in [loaders, batches, callers.batchTasks, cluster.applicationTasks, cluster.tasks] {
+        for tasks in [loaders, batches, callers.batchTasks, cluster.applicationTasks, cluster.tasks, writes.retries] {
             tasks.stop()
         }
         cluster.changes.notify()

@@ -30,6 +30,7 @@ final class PendingConfirmations: Sendable {
     private let state: Lock<State>
 
     init(needed: Int, replicas: Int) {
+        assert(replicas > 0, "Only a replica's result can complete the write")
         state = Lock(State(confirmations: WriteConfirmations(needed: needed, replicas: replicas), pendingCount: replicas))
     }
 

@@ -149,12 +149,12 @@ package final class ReplicaWriter: Sendable {
     ) {
         trackIfInFlight(delivery, after: response)
         if shouldRetry(delivery, after: response) {
-            let task = cluster.tasks.start { [self] in
+            let task = writes.retries.start { [self] in
                 let lastResponse = await retry(delivery, after: response)
                 pending.record(isConfirmed: conclude(delivery, with: lastResponse), ifLast: completion)
             }
             if let task {
-                pending.add(.retryTask(id: task, in: cluster.tasks))
+                pending.add(.retryTask(id: task, in: writes.retries))
                 return
             }
         }
