@@ -86,3 +86,16 @@ struct NearFixture {
         }
     }
 }
+
+extension NearStore {
+    /// Sweeps the store, and discards the entries that it suspends. Returns the number of removed entries.
+    @discardableResult
+    func sweep(now: MonotonicTime, entriesMax: Int) -> Int {
+        var discarded = 0
+        let dropped = sweep(now: now, entriesMax: entriesMax) { entry in
+            discard(entry)
+            discarded += 1
+        }
+        return dropped + discarded
+    }
+}

@@ -224,6 +224,7 @@ import PeerCacheTestTraits
         }
         let none = near.store.sweep(now: MonotonicTime(milliseconds: 60), entriesMax: 0)
         #expect(none == 0)
+        #expect(near.store.sweep(now: MonotonicTime(milliseconds: 60), entriesMax: .max) == 0, "this finishes the current pass")
         #expect(near.store.sweep(now: MonotonicTime(milliseconds: 100), entriesMax: .max) == 2000)
     }
 

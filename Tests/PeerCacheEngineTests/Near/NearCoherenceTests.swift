@@ -141,7 +141,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func ownerChangeInvalidatesNearEntriesFromFormerOwner() async throws {
+    @Test func newOwnerInvalidatesNearEntriesFromFormerOwner() async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
             var before: [Int: String] = [:]
@@ -167,9 +167,6 @@ private final class Number: Sendable {
                         continue
                     }
                     moved += 1
-                    let hits = peers[0].snapshot().caches["near"]?.nearHits
-                    _ = caches[0].peek(key)
-                    #expect(peers[0].snapshot().caches["near"]?.nearHits == hits, "key \(key) was cached from its former owner")
                     try await thirdCache.set(key, "new")
                     try await eventually("key \(key)") { try await caches[0].get(key) == "new" }
                 }

@@ -77,8 +77,9 @@ import Testing
             try await ClusterClock.sleep(for: .seconds(3))
             #expect(renewals == before)
             #expect(caches[0].nearValue(key) == nil)
-            // That read has started the renewals again.
-            try await ClusterClock.sleep(for: .milliseconds(200))
+            // That read has started the renewals again, without waiting for a tick.
+            #expect(renewals[0] == before[0] + 1)
+            try await ClusterClock.sleep(for: .milliseconds(5))
             #expect(caches[0].nearValue(key) == "value")
         }
     }
@@ -237,7 +238,7 @@ import Testing
         }
     }
 
-    @Test func readerDropsOnlyTheEntriesOfLostSlots() async throws {
+    @Test func readerSuspendsOnlyTheEntriesOfLostSlots() async throws {
         try await withCluster(of: 2) { peers in
             let cache = try await caches(peers)[0]
             let keys = Array((0..<100).filter { peers[1].cluster.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) }.prefix(2))
@@ -250,8 +251,13 @@ import Testing
                 }
             }
             peers[1].engine.coherence.stoppedServing([cache.untyped.descriptor.key(keys[0].keyBytes).slot])
-            try await repeating(seconds: 0.5) { #expect(cache.nearValue(keys[1]) == "value") }
-            #expect(cache.nearValue(keys[0]) == nil)
+            var values: [String?] = []
+            try await repeating(seconds: 0.75) {
+                #expect(cache.nearValue(keys[1]) == "value")
+                values.append(cache.nearValue(keys[0]))
+            }
+            #expect(values.contains(nil))
+            #expect(values.last == "value")
         }
     }
 

@@ -49,9 +49,10 @@ import Testing
         Cache: name 1/15, fingerprint 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, \
         replaces 60/15, inputs 61/15*, memory_max 90/8, has_options 91/12, store_bytes 92/8, bypasses_tier 93/12, stays_in_region 94/12
         TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
-        NearRenewal: position 1/9, reads 2/16*
+        NearRenewal: position 1/9, reads 2/16*, validation 130/16
+        NearValidation: cache 1/15, keys 2/15, clocks 3/9*, origins 4/7*
         NearReads: cache 1/15, keys 2/15, clocks 3/9*
-        NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*
+        NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*, verdicts 130/15
         NearRemovals: cache 1/15, cleared_through 2/9, tags 3/9*, clocks 4/9*, incomplete 5/12
         """
 
@@ -82,6 +83,7 @@ import Testing
             peercache__cache__descriptor,
             peercache__tag_removals__descriptor,
             peercache__near_renewal__descriptor,
+            peercache__near_validation__descriptor,
             peercache__near_reads__descriptor,
             peercache__near_confirmation__descriptor,
             peercache__near_removals__descriptor,
