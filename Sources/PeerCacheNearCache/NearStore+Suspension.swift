@@ -33,6 +33,14 @@ extension NearStore {
         return record.object?.retain().takeRetainedValue()
     }
 
+    /// Returns `false` if the entry has been removed, replaced or resumed.
+    package func isSuspended(_ entry: SuspendedEntry) -> Bool {
+        let shard = shard(of: entry.hash)
+        shard.lock.lock()
+        defer { shard.lock.unlock() }
+        return position(of: entry, in: shard) != nil
+    }
+
     /// Makes a suspended entry valid again, under the same conditions as an insertion. The entry keeps its deadline.
     /// - Parameter token: A token from before the owner was asked whether the entry is current.
     /// - Returns: `false` if the entry stays suspended, because it may have become stale since the token was taken.

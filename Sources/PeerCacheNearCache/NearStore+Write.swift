@@ -103,7 +103,10 @@ extension NearStore {
             return .done(.superseded)
         }
         if let position = shard.position(hash: request.hash, cache: request.cache, key: request.key) {
-            guard request.stamp >= shard.record(position).stamp else {
+            let stamp = shard.record(position).stamp
+            // A suspended entry must not replace a valid one of the same value, or be validated twice.
+            let replaces = request.expires == Self.suspendedExpiry ? request.stamp > stamp : request.stamp >= stamp
+            guard replaces else {
                 return .done(.superseded)
             }
             remove(position, from: shard, unlinked: &unlinked)

@@ -49,6 +49,15 @@ import Testing
         #expect(near.get("key") == nil)
     }
 
+    @Test func suspendedEntryReplacesOnlyAnOlderValue() {
+        near.insert("key", 7)
+        #expect(near.insert("key", expires: 0, deadline: 100) == .superseded)
+        #expect(near.get("key") == 7)
+        #expect(near.insert("key", stamp: 2, expires: 0, deadline: 100) == .stored)
+        #expect(near.insert("key", stamp: 2, expires: 0, deadline: 100) == .superseded)
+        #expect(near.get("key") == nil)
+    }
+
     @Test func entryStaysSuspendedWhenItsEpochWrapsAround() throws {
         near.insert("key")
         let entry = try #require(suspendAll().first)

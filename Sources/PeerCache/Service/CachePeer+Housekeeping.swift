@@ -46,7 +46,8 @@ extension CachePeer {
 
     private func handleSuspension(lasting suspension: TimeSpan) {
         // The near cache's clock stood still while the process was suspended, so its entries may be older than they appear.
-        engine.coherence.near.markPossiblyStale(Slot.all)
+        // Validating them would not be enough, because they would then outlive their TTLs.
+        engine.coherence.near.removeAll()
         engine.replicator.lease.update { lease, now in
             lease.discardRenewals(suspendedFor: suspension, now: now)
         }

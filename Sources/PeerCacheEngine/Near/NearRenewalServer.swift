@@ -31,10 +31,12 @@ struct NearRenewalServer: Sendable {
 
     /// Compares a reader's suspended entries with the stored values. The reader may be this peer.
     func verdicts(on validation: NearValidation, of reader: PeerID) -> [NearValidation.Verdict] {
-        let cache = validation.cache.withUnsafeBytes { caches[$0] }
+        guard let cache = validation.cache.withUnsafeBytes({ caches[$0] }) else {
+            return validation.verdicts { _, _ in .notServed }
+        }
+        guard cache.descriptor.renewsNearEntries else { return [] }
         let routing = cluster.routing
         return validation.verdicts { key, stamp in
-            guard let cache, cache.descriptor.renewsNearEntries else { return .outdated }
             let key = KeyView(bytes: key, hash: cache.descriptor.secret.hash(key))
             return cache.sharing.validate(key, stamp, for: reader, routing)
         }

@@ -30,7 +30,9 @@ package final class NearRenewer: Sendable {
         let routing = cluster.routing
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
+        var needsConfirmation = false
         let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
+            needsConfirmation = owner != routing.me
             let confirmedAt = leases.withLock { leases in
                 leases[owner, default: NearLease()].recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
                 return leases[owner]?.confirmedAt ?? .zero
@@ -40,7 +42,7 @@ package final class NearRenewer: Sendable {
             return (isOwner ? now : confirmedAt) + cache.nearFor
         }
         // Until a renewal is confirmed, all expired entries from this owner are misses, so do not wait for the next tick.
-        if !isExtended, owner != routing.me {
+        if !isExtended, needsConfirmation {
             renewIfDue(at: owner, now: now)
         }
         return isExtended

@@ -2,6 +2,8 @@
 ///
 /// A change of owner makes thousands of entries possibly stale, although few of their values have changed. A validation is a batch read
 /// without the values, so those entries need neither a request of their own nor decoding. ``NearRenewalServer`` is the owner's side.
+///
+/// The validator also runs the near cache's sweep, because the sweep finds the entries to validate.
 final class NearValidator: Sendable {
     private typealias Item = ValidationQueue.Item
     private typealias Group = ValidationQueue.Group
@@ -40,12 +42,12 @@ final class NearValidator: Sendable {
 
     /// Queues an entry that has just been suspended.
     func add(_ entry: NearStore.SuspendedEntry) {
-        enqueue(Item(entry: entry, suspendedAt: ClusterClock.coarseNow))
+        enqueue(Item(entry: entry, deadline: ClusterClock.coarseNow + Self.suspensionMax))
     }
 
     /// Queues an item for its key's current owner. If that is not possible, this drops the entry.
     private func enqueue(_ item: Item) {
-        guard let owner = cluster.routing.owner(item.entry.hash), ClusterClock.coarseNow < item.suspendedAt + Self.suspensionMax else {
+        guard let owner = cluster.routing.owner(item.entry.hash), ClusterClock.coarseNow < item.deadline else {
             coherence.near.discard(item.entry)
             return
         }
@@ -78,7 +80,7 @@ final class NearValidator: Sendable {
         }
     }
 
-    /// Resumes or drops the batch's entries, and returns those about which the owner must be asked again.
+    /// Resumes or drops the batch's entries, and returns the items that remain undecided.
     private func validate(_ batch: [Item], of group: Group) async -> [Item] {
         let near = coherence.near
         guard let cache = caches.byIndex[CacheIndex(group.cache)], cache.descriptor.renewsNearEntries else {
@@ -87,6 +89,7 @@ final class NearValidator: Sendable {
             }
             return []
         }
+        guard !cache.fences.pendingRemovals.hasTags(in: cache.index) else { return batch }
 
         // Take the tokens before reading the routing, so that any later change of owner outdates them.
         let now = ClusterClock.coarseNow
@@ -94,18 +97,19 @@ final class NearValidator: Sendable {
         let routing = cluster.routing
         var validation = NearValidation(cache: cache.descriptor.nameBytes)
         var requested: [(item: Item, token: NearStore.Token)] = []
-        for (item, token) in zip(batch, tokens) {
-            if routing.owner(item.entry.hash) == group.owner {
+        for (item, token) in zip(batch, tokens) where near.isSuspended(item.entry) {
+            if routing.owner(item.entry.hash) == group.owner, now < item.deadline {
                 validation.append(item.entry.key, stamp: item.entry.stamp)
                 requested.append((item, token))
             } else {
                 enqueue(item)
             }
         }
-        guard !requested.isEmpty, var verdicts = await send(validation, to: group.owner) else { return requested.map(\.item) }
-        // An owner of an older version returns no verdicts.
-        if verdicts.count != requested.count {
-            verdicts = Array(repeating: .outdated, count: requested.count)
+        guard !requested.isEmpty, let verdicts = await send(validation, to: group.owner) else { return requested.map(\.item) }
+        // An owner returns no verdicts if it runs an older version, or has registered the cache without a near cache.
+        guard verdicts.count == requested.count else {
+            let queued = queue.withLock { $0.close(group, in: routing.placement) }
+            return queued + requested.map(\.item)
         }
 
         var undecided: [Item] = []

@@ -14,12 +14,15 @@ struct ValidationQueue: Sendable {
         private static let overheadBytes = 96
 
         let entry: NearStore.SuspendedEntry
-        let suspendedAt: MonotonicTime
+        /// The time at which the entry is dropped if it is still suspended.
+        let deadline: MonotonicTime
 
         fileprivate var cost: Int { entry.key.count + Self.overheadBytes }
     }
 
     private var items: [Group: ArraySlice<Item>] = [:]
+    /// The groups whose owners do not validate entries.
+    private var closedGroups: Set<Group> = []
     private var cost = 0
     private let bytesMax: Int
 
@@ -30,12 +33,24 @@ struct ValidationQueue: Sendable {
     /// The groups that have items, in no particular order.
     var groups: [Group] { Array(items.keys) }
 
-    /// Returns `false` if the queue is full.
+    /// Returns `false` if the queue is full or the item's group is closed.
     mutating func append(_ item: Item, owner: PeerID) -> Bool {
-        guard cost + item.cost <= bytesMax else { return false }
+        let group = Group(owner: owner, cache: item.entry.cache)
+        guard cost + item.cost <= bytesMax, !closedGroups.contains(group) else { return false }
         cost += item.cost
-        items[Group(owner: owner, cache: item.entry.cache), default: []].append(item)
+        items[group, default: []].append(item)
         return true
+    }
+
+    /// Rejects further items of a group, and removes and returns its queued items. Closed groups of former members are forgotten.
+    mutating func close(_ group: Group, in placement: Placement) -> [Item] {
+        closedGroups = closedGroups.filter { placement.index(of: $0.owner) != nil }
+        closedGroups.insert(group)
+        let removed = items.removeValue(forKey: group) ?? []
+        for item in removed {
+            cost -= item.cost
+        }
+        return Array(removed)
     }
 
     /// Removes and returns a group's first items, as many as fit in one request.

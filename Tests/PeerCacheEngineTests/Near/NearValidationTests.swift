@@ -191,8 +191,16 @@ import Testing
                 #expect(cache.nearValue(key) == nil)
                 #expect(peers[0].snapshot().nearEntries == verdicts.count)
                 #expect((1...6).contains(owner.count(of: .renewNear)), "at most one request per tick")
-                try await ClusterClock.sleep(for: NearValidator.suspensionMax.duration)
+                guard verdicts.isEmpty else {
+                    try await ClusterClock.sleep(for: NearValidator.suspensionMax.duration)
+                    #expect(peers[0].snapshot().nearEntries == 0)
+                    return
+                }
+                try await cache.expect(key, "v")
+                peers[0].engine.coherence.near.markPossiblyStale(Slot.all)
+                try await waitForValidation()
                 #expect(peers[0].snapshot().nearEntries == 0)
+                #expect(owner.count(of: .renewNear) == 1, "an older version is not asked again")
             }
         }
     }
