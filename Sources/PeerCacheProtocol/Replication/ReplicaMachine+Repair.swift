@@ -97,13 +97,14 @@ extension ReplicaMachine {
     /// Returns the slots for this round of the periodic comparison, which covers every slot once per cycle.
     ///
     /// In a larger cluster, a peer owns fewer of a round's slots and shares them with more peers. It therefore combines one round for each
-    /// other member, because it would otherwise send a request for almost every slot.
+    /// other owner, because it would otherwise send a request for almost every slot.
     private mutating func nextSlots() -> [Slot] {
         guard repairRoundsAhead == 0 else {
             repairRoundsAhead -= 1
             return []
         }
-        let roundsPerBatch = min(max(1, present.count), Self.roundsPerBatchMax)
+        let ownerCount = placement.members.count { $0.weight > 0 }
+        let roundsPerBatch = min(max(1, ownerCount - 1), Self.roundsPerBatchMax)
         repairRoundsAhead = roundsPerBatch - 1
 
         let round = max(.nanoseconds(1), TimeSpan(configuration.repairEvery))
