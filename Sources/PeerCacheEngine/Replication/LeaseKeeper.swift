@@ -170,7 +170,10 @@ package final class LeaseKeeper: Sendable {
 
     /// The timer ends itself, because its event loop may have been shut down by the time that ``run(on:)`` is cancelled.
     private func scheduleRenewals(on loop: any EventLoop, until isCancelled: @escaping @Sendable () -> Bool) {
-        loop.scheduleTask(in: TimeAmount(ClusterClock.untilNextTick)) { [weak self] in
+        // Use the loop's clock. By another clock, the timer could fire just before the tick, and then again at the tick.
+        let period = UInt64(ClusterClock.tickInterval.nanoseconds)
+        let elapsedPeriods = loop.now.uptimeNanoseconds / period
+        loop.scheduleTask(deadline: .uptimeNanoseconds((elapsedPeriods + 1) * period)) { [weak self] in
             guard let self, !isCancelled() else { return }
             sendRenewals()
             scheduleRenewals(on: loop, until: isCancelled)

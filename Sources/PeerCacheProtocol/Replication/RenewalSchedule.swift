@@ -35,6 +35,10 @@ package struct RenewalSchedule: Sendable {
     /// An idle peer has one tick of its write lease left when a round starts. With less than half of that, it has fallen behind.
     private static let writeMarginMin = TimeSpan.milliseconds(50)
 
+    /// The pace stays up for this long after a write, because more writes are likely.
+    private static let writingPeriod = TimeSpan.seconds(3)
+
+    private var writingUntil = MonotonicTime.distantPast
     private var roundStart = MonotonicTime.distantPast
     private var unconfirmedCount = 0
 
@@ -44,7 +48,11 @@ package struct RenewalSchedule: Sendable {
     package mutating func beginRound(for lease: OwnershipLease, at wanted: Pace, now: MonotonicTime) -> Round {
         let isBehind = lease.writableUntil < now + Self.writeMarginMin
         let isInTrouble = isBehind || unconfirmedCount > 0 || lease.hasDisconnectedVoter
-        let pace = isInTrouble ? .urgent : wanted
+        if wanted == .writing {
+            writingUntil = now + Self.writingPeriod
+        }
+        let routinePace = wanted == .idle && now < writingUntil ? .writing : wanted
+        let pace = isInTrouble ? .urgent : routinePace
 
         let voters = lease.votersByRenewalTime
         let count = (voters.count + pace.ticksPerCycle - 1) / pace.ticksPerCycle

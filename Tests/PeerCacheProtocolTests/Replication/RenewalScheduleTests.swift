@@ -18,7 +18,12 @@ import Testing
             let ids = (1...count).map { PeerID(high: UInt64($0), low: UInt64($0)) }
             let members = ids.map { Member(MemberRecord(id: $0, address: PeerAddress(host: "127.0.0.1", port: 1)), status: .alive) }
             let me = ids[count - 1]
-            lease = OwnershipLease(me: me, duration: .seconds(3), writeDuration: .milliseconds(500), isolationTimeout: .seconds(30))
+            lease = OwnershipLease(
+                me: me,
+                duration: .seconds(3),
+                writeDuration: GossipConfiguration().rejectionSpan,
+                isolationTimeout: .seconds(30)
+            )
             lease.update(MembershipView(me: me, members: members, version: 1, digest: 1), now: now)
             lease.join(now: now)
             lease.acknowledge(try #require(lease.pendingChange))
@@ -75,6 +80,15 @@ import Testing
 
         peer.unresponsive = []
         peer.renew()
+        #expect(peer.renew().pace == .idle)
+    }
+
+    @Test func paceStaysUpBetweenOccasionalWrites() throws {
+        var peer = try Peer(among: 16)
+        peer.renew(at: .writing)
+        for _ in 1..<30 {
+            #expect(peer.renew().pace == .writing)
+        }
         #expect(peer.renew().pace == .idle)
     }
 
