@@ -168,6 +168,7 @@ import Testing
             try await ScriptedPeer.join(
                 peers[0],
                 weight: 1,
+                script: { $0 == .readClock ? .ok : nil },
                 answer: { request, connection in
                     guard request.kind == .get || request.kind == .renewNear else { return false }
                     var response = WireResponse(id: request.id, status: .ok)
