@@ -26,17 +26,39 @@ extension KeyOwner {
             complete(nil)
             return
         }
-        let task = cluster.tasks.start {
-            let found = await self.fetchFromTakeoverSource(key)
-            complete(found)
+        forwardRead(of: key, completion: complete)
+    }
+
+    private func forwardRead(of key: HashedKey, completion: @escaping @Sendable (FoundValue?) -> Void) {
+        @Sendable func askSource() {
+            let source = replicator.takeoverSources.withLock { $0.source(of: key.slot) }
+            forward(.fetch(allowsExpired: false, onlyIfSmall: true), of: key, to: source, completion: completion)
         }
-        if task == nil {
-            complete(nil)
+
+        let previousOwner = replicator.takeoverSources.withLock { $0.unfencedOwner(of: key.slot) }
+        forward(.getFromPreviousOwner, of: key, to: previousOwner) { found in
+            if let found {
+                completion(found)
+            } else {
+                // If the previous owner has been fenced in the meantime, its report may have made it the source.
+                askSource()
+            }
         }
     }
 
-    private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
-        guard var found = await forwardRead(of: key) else { return nil }
+    private func forward(_ request: Request, of key: HashedKey, to member: PeerID?, completion: @escaping @Sendable (FoundValue?) -> Void) {
+        guard let member, cluster.health[member].isAnswering else {
+            completion(nil)
+            return
+        }
+        let message = cache.message(request, key: key.bytes)
+        _ = cluster.send(message, to: member, timeout: Self.forwardedReadTimeout, waiting: .unlessSlow()) { response in
+            completion(self.forwardedValue(of: key, in: response))
+        }
+    }
+
+    private func forwardedValue(of key: HashedKey, in response: Response) -> FoundValue? {
+        guard case .value(var found, _, _) = response, cluster.clock.accepts(found.stamp) else { return nil }
 
         // The source may have missed a removal that this peer knows about, so use the value only if the local store would keep it.
         let id = cache.id(key.hash)
@@ -46,26 +68,8 @@ extension KeyOwner {
         }
         guard isCurrent else { return nil }
 
-        // Forbid near-caching. This peer has not registered the reader, so it would not send the reader invalidations.
+        // This peer has not registered the reader for invalidations, so the reader must validate the value before a near-cache hit.
         found.isCacheable = false
-        return found
-    }
-
-    private func forwardRead(of key: HashedKey) async -> FoundValue? {
-        let previousOwner = replicator.state.withLock { $0.machine.unfencedOwner(of: key.slot) }
-        if let previousOwner, let found = await forward(.getFromPreviousOwner, of: key, to: previousOwner) {
-            return found
-        }
-        // If the previous owner has been fenced in the meantime, its report may have made it the source.
-        let source = replicator.state.withLock { $0.machine.takeoverSource(of: key.slot) }
-        guard let source else { return nil }
-        return await forward(.fetch(allowsExpired: false, onlyIfSmall: true), of: key, to: source)
-    }
-
-    private func forward(_ request: Request, of key: HashedKey, to member: PeerID) async -> FoundValue? {
-        let message = cache.message(request, key: key.bytes)
-        let response = await cluster.call(member, message, timeout: Self.forwardedReadTimeout, waiting: .unlessSlow())
-        guard case .value(let found, _, _) = response, cluster.clock.accepts(found.stamp) else { return nil }
         return found
     }
 

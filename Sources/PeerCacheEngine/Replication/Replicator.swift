@@ -41,6 +41,8 @@ package final class Replicator: Sendable {
     private let unfencedSlots = Lock(SlotSet())
     /// The same for ``ReplicaMachine/provisionalSlots``.
     private let provisionalSlots = Lock(SlotSet())
+    /// The same for ``ReplicaMachine/takeoverSources``.
+    let takeoverSources = Lock(TakeoverSources())
 
     let recentReads = RecentReads()
     package let cluster: Cluster
@@ -238,6 +240,7 @@ package final class Replicator: Sendable {
             state.machine.reset(as: me)
             unfencedSlots.withLock { $0 = SlotSet() }
             provisionalSlots.withLock { $0 = SlotSet() }
+            takeoverSources.withLock { $0 = TakeoverSources() }
             lease.startOver(as: me)
             for slot in Slot.all {
                 store.release(slot)
@@ -260,6 +263,8 @@ package final class Replicator: Sendable {
 
     private func apply(_ effects: [ReplicaMachine.Effect], _ state: State) {
         unfencedSlots.withLock { $0 = state.machine.unfencedSlots }
+        let sources = state.machine.takeoverSources
+        takeoverSources.withLock { $0 = sources }
         if effects.isEmpty {
             return
         }

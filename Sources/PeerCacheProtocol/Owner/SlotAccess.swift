@@ -4,7 +4,7 @@ package struct SlotAccess: Sendable {
     package enum Admission: Sendable {
         case admitted
         case refused
-        /// This peer is taking over the slot. A read may get its value from the member that ``ReplicaMachine/takeoverSource(of:)`` returns.
+        /// This peer is taking over the slot. A read may get its value from the member that ``TakeoverSources/source(of:)`` returns.
         /// If that is not possible, the driver refuses the request and tells the `ReplicaMachine` to fetch this slot next.
         case takingOver
     }

@@ -99,7 +99,7 @@ extension ByteStore {
         }
     }
 
-    /// Whether a value that was read from a ``ReplicaMachine/takeoverSource(of:)`` is still valid. The source may have missed a removal
+    /// Whether a value that was read from a ``TakeoverSources/source(of:)`` is still valid. The source may have missed a removal
     /// that this store knows about. This check also uses watermarks, so it can reject a value that the transfer itself would keep.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }

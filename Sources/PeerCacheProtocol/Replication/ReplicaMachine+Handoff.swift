@@ -26,19 +26,6 @@ extension ReplicaMachine {
     /// The slots that this peer has lost, but whose values are still current, because their new owners cannot accept writes yet.
     package var unfencedSlots: SlotSet { handoffs.unfenced }
 
-    /// Returns the previous owner of a slot that is being taken over, if its report has not arrived. It may still serve hits.
-    package func unfencedOwner(of slot: Slot) -> PeerID? {
-        guard let takeover, takeover.slots.contains(slot), let peer = previousOwner(of: slot) else { return nil }
-        return takeover.pending.contains(peer) ? peer : nil
-    }
-
-    func previousOwner(of slot: Slot) -> PeerID? {
-        for (peer, slots) in handoffs.incoming where slots.contains(slot) {
-            return peer
-        }
-        return nil
-    }
-
     /// Call this when a slot's owner has changed, before the slot leaves its phase.
     mutating func recordHandoff(of slot: Slot, from oldOwner: PeerID?, newRank: UInt8) {
         guard let oldOwner else { return }
@@ -53,17 +40,24 @@ extension ReplicaMachine {
         }
     }
 
+    /// Finds the orderly handoffs after a report has arrived. A round that has all its reports does not need them.
+    mutating func findOrderlyHandoffs() {
+        takeover?.handedOff = SortedMap()
+        guard let round = takeover, !round.pending.isEmpty else { return }
+        for (peer, slots) in handoffs.incoming where round.reports.contains(peer) {
+            let orderly = slots.intersection(round.slots).slots.filter { isHandedOff($0, by: peer, in: round) }
+            takeover?.handedOff[peer] = SlotSet(orderly)
+        }
+    }
+
     /// Starts to transfer the slots that their previous owners have handed off, if a minority of the members is late with its reports.
     mutating func startOrderlyHandoffs(of round: Takeover, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         let hasMajority = round.reports.count + 1 > round.pending.count
-        guard hasMajority, round.reportsDueAt <= now, round.reports.count > round.examinedReportCount else { return }
-        takeover?.examinedReportCount = round.reports.count
+        guard hasMajority, round.reportsDueAt <= now else { return }
 
         var orderly = SlotSet()
-        for (peer, slots) in handoffs.incoming {
-            for slot in slots.intersection(round.slots).slots where isHandedOff(slot, by: peer, in: round) {
-                orderly.insert(slot)
-            }
+        for slots in round.handedOff.values {
+            orderly.formUnion(slots.intersection(round.slots))
         }
         guard !orderly.isEmpty else { return }
 
@@ -75,17 +69,17 @@ extension ReplicaMachine {
     }
 
     /// Whether the previous owner reports that it was the last to serve the slot, and no known copy contradicts it.
-    func isHandedOff(_ slot: Slot, by previousOwner: PeerID, in round: Takeover) -> Bool {
+    private func isHandedOff(_ slot: Slot, by previousOwner: PeerID, in round: Takeover) -> Bool {
         guard let report = round.reports[previousOwner], report.handedOff.contains(slot) else { return false }
         guard let base = report[slot], base.isLastOwner, !base.isStale, base.origin == origin else { return false }
         // The previous owner may have skipped placements in which this peer served the slot and passed it on.
         guard base.term > states[slot].servedTerm else { return false }
 
-        let knownCopies = round.reports.values.map { $0[slot] } + [states[slot].copy]
-        return knownCopies.allSatisfy { copy in
+        func agrees(_ copy: SlotCopy?) -> Bool {
             guard let copy else { return true }
             let isFromSameGroup = copy.origin == .zero || copy.origin == origin
             return isFromSameGroup && copy.term <= base.term
         }
+        return agrees(states[slot].copy) && round.reports.values.allSatisfy { agrees($0[slot]) }
     }
 }

@@ -34,6 +34,7 @@ extension ReplicaMachine {
         // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         polls = SortedMap()
         sources = SortedMap()
+        plannedSources = SortedMap()
 
         if !next.isEmpty {
             ownerlessSince = nil

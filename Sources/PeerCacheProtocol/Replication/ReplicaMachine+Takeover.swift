@@ -18,8 +18,8 @@ extension ReplicaMachine {
         var reports = SortedMap<PeerID, SlotReport>()
         /// The time from which orderly handoffs proceed without the pending reports.
         var reportsDueAt = Instant.zero
-        /// The number of reports at the last search for orderly handoffs.
-        var examinedReportCount = 0
+        /// For each previous owner, the slots that it has handed off in order, according to the reports so far.
+        var handedOff = SortedMap<PeerID, SlotSet>()
     }
 
     /// In a cluster of up to this size, a takeover asks every member for a report.

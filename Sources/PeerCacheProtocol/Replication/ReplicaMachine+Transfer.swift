@@ -115,18 +115,6 @@ extension ReplicaMachine {
         return !hasCaches(between: requesterRank, and: copy.rank)
     }
 
-    /// Returns the member that can answer reads during the slot's takeover. If the only remaining step is to copy the slot from one member,
-    /// that member qualifies. Its values are current, because no peer accepts writes during a takeover (`protocol.md, "Takeover"`).
-    /// Before there is a plan, a previous owner that has reported an orderly handoff qualifies.
-    package func takeoverSource(of slot: Slot) -> PeerID? {
-        if let takeover, takeover.slots.contains(slot), let peer = previousOwner(of: slot) {
-            return isHandedOff(slot, by: peer, in: takeover) ? peer : nil
-        }
-        guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps else { return nil }
-        guard steps.count == 1, case .replace = steps[0].mode else { return nil }
-        return steps[0].source
-    }
-
     /// Queues the slot for the plan's first step. If no steps are left, the copy is up to date, and this peer takes up its role.
     mutating func start(_ plan: TransferPlan, for slot: Slot, _ effects: inout [Effect]) {
         let isOwned = states[slot].rank == Rank.owner
@@ -141,7 +129,7 @@ extension ReplicaMachine {
             return
         }
 
-        states[slot].plan = plan
+        setPlan(plan, of: slot)
         states[slot].call = nil
         sources.change(step.source, default: Source()) { source in
             if isOwned {

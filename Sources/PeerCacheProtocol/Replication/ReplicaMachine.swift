@@ -51,6 +51,8 @@ package struct ReplicaMachine: Sendable {
     /// The previous owners of the slots that this peer is still taking over.
     var previousOwners: [PeerID] = []
     var handoffs = Handoffs()
+    /// For each member, the slots whose takeover only has to copy them from it.
+    var plannedSources = SortedMap<PeerID, SlotSet>()
 
     // Replicas.
     /// For each member, the slots about which this peer polls it.
@@ -189,13 +191,14 @@ package struct ReplicaMachine: Sendable {
 
     /// Moves a slot to another phase, and cancels any transfer or poll that is in progress for it.
     mutating func enter(_ phase: SlotState.Phase, _ slot: Slot, _ effects: inout [Effect]) {
-        var state = states[slot]
-        if let plan = state.plan {
+        if let plan = states[slot].plan {
+            setPlan(nil, of: slot)
             if let source = plan.steps.first?.source {
                 sources.change(source) { $0.remove(slot) }
             }
             effects.append(.store(slot, .endReplacement))
         }
+        var state = states[slot]
         if state.phase == .awaitingOwner {
             stopPolling(about: slot)
         }
@@ -203,7 +206,6 @@ package struct ReplicaMachine: Sendable {
             demanded.remove(slot)
         }
         state.phase = phase
-        state.plan = nil
         state.call = nil
         state.nextBucket = 0
         let availability = state.availability(maxCopies: maxCopies)
@@ -339,6 +341,9 @@ package struct ReplicaMachine: Sendable {
         case .takeoverReport(let peer, let slots):
             let slotReport = report(in: response, by: peer, &effects)
             memberReported(id, by: peer, slotReport, about: slots, &effects)
+            if slotReport != nil {
+                findOrderlyHandoffs()
+            }
         case .poll(let peer, let slots):
             let slotReport = report(in: response, by: peer, &effects)
             pollAnswered(id, by: peer, slotReport, about: slots, isEmpty: isEmpty, &effects)

@@ -12,7 +12,7 @@ package struct FoundValue: Sendable {
     /// The remaining TTL, or `nil` if the value does not expire.
     package var ttl: TimeToLive?
     package var source: ValueSource
-    /// Whether the value may be put in the near cache.
+    /// Whether the near cache may serve the value without validating it first.
     package var isCacheable = true
     /// Whether the value is a stored entry that has expired. A TTL of zero alone can also mean that the value must not be stored.
     package var isExpired = false

@@ -82,13 +82,13 @@ import Testing
         try cluster.setOwners([1])
         cluster.run { $0.to != 0 }
         #expect(cluster.machines[0].unfencedSlots.contains(slot))
-        #expect(cluster.machines[1].unfencedOwner(of: slot) == cluster.ids[0])
-        #expect(cluster.machines[1].takeoverSource(of: slot) == nil)
+        #expect(cluster.machines[1].takeoverSources.unfencedOwner(of: slot) == cluster.ids[0])
+        #expect(cluster.machines[1].takeoverSources.source(of: slot) == nil)
 
         cluster.run { !$0.isPull }
         #expect(cluster.machines[0].unfencedSlots.isEmpty)
-        #expect(cluster.machines[1].unfencedOwner(of: slot) == nil)
-        #expect(cluster.machines[1].takeoverSource(of: slot) == cluster.ids[0])
+        #expect(cluster.machines[1].takeoverSources.unfencedOwner(of: slot) == nil)
+        #expect(cluster.machines[1].takeoverSources.source(of: slot) == cluster.ids[0])
     }
 
     @Test func previousOwnerStopsServingHitsIfTheSlotMovesAgain() throws {

@@ -72,11 +72,11 @@ import PeerCacheTestTraits
         var cluster = try settled(2, copies: [2])
         try cluster.setPlacement([1], leaving: [0])
         let slot = try #require(Slot.all.last { cluster.availability(of: $0, at: 1) != .owner })
-        #expect(cluster.machines[1].takeoverSource(of: slot) == nil, "the previous owner may still accept writes")
+        #expect(cluster.machines[1].takeoverSources.source(of: slot) == nil, "the previous owner may still accept writes")
         cluster.run { !$0.isPull }
-        #expect(cluster.machines[1].takeoverSource(of: slot) == cluster.ids[0])
+        #expect(cluster.machines[1].takeoverSources.source(of: slot) == cluster.ids[0])
         cluster.run()
-        #expect(cluster.machines[1].takeoverSource(of: slot) == nil)
+        #expect(cluster.machines[1].takeoverSources.source(of: slot) == nil)
     }
 
     @Test func takeoverHasNoSingleSourceAfterCrash() throws {
@@ -87,7 +87,10 @@ import PeerCacheTestTraits
         cluster.run { !$0.isPull }
         for peer in [0, 1, 3] {
             #expect(slots.contains { cluster.placement.owner(of: $0) == cluster.ids[peer] })
-            #expect(slots.allSatisfy { cluster.machines[peer].takeoverSource(of: $0) == nil }, "either replica may have the last write")
+            #expect(
+                slots.allSatisfy { cluster.machines[peer].takeoverSources.source(of: $0) == nil },
+                "either replica may have the last write"
+            )
         }
     }
 
