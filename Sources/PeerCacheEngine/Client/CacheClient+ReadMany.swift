@@ -26,7 +26,7 @@ extension CacheClient {
         for (index, result) in results.enumerated() {
             switch result {
             // Only an individual read tells an expired entry from a value that must not be stored.
-            case .cacheable(let value) where value.found.source == .peer && value.found.ttl == .zero:
+            case .cacheable(let value) where value.found.source == .peer && (value.found.ttl == .zero || !value.found.isCacheable):
                 results[index] = .unresolved
             // Only an individual read renews an input.
             case .cacheable(let value) where cache.loader != nil && recorder.renewal?.applies(to: value.found) == true:

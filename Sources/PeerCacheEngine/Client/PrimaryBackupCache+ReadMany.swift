@@ -230,19 +230,20 @@ extension PrimaryBackupCache {
 
                 guard let value = body.getSlice(at: body.readerIndex + range.lowerBound, length: range.count) else { continue }
                 tally.hits += 1
-                guard isCacheable, let metadata = item.metadata else {
+                guard cache.usesNear, let metadata = item.metadata else {
                     read.results[index] = .bytes(value)
                     continue
                 }
 
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
-                let found = FoundValue(
+                var found = FoundValue(
                     bytes: ByteBuffer(bytes: value.readableBytesView),
                     stamp: metadata.stamp,
                     ttl: metadata.ttl,
                     source: .peer,
                     tags: metadata.tags
                 )
+                found.isCacheable = isCacheable
                 read.results[index] = .cacheable(BatchValue(found, read.keys.key(index), read.tokens?[index]))
             }
         }

@@ -27,6 +27,13 @@ struct BatchItems: Sendable {
         }
     }
 
+    /// Appends a value from another member. The caller is not registered for its invalidations.
+    mutating func append(forwarded found: FoundValue, _ index: Int, usesNear: Bool) {
+        recordNearNumber(0)
+        let metadata = usesNear ? WireItem.NearCacheMetadata(stamp: found.stamp, ttl: found.ttl, tags: found.tags) : nil
+        found.bytes.withUnsafeReadableBytes { append(index, $0, metadata) }
+    }
+
     /// Appends the result of a load.
     /// - Parameters:
     ///   - nearNumber: The invalidation sequence number, or `nil` if the caller does not use its near cache.

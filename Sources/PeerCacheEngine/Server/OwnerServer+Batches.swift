@@ -6,6 +6,9 @@ extension OwnerServer {
         let key: HashedKey
     }
 
+    /// Limits the keys of one batch that are forwarded during a takeover, so that a large batch leaves room for other reads.
+    private static let forwardedKeysMax = 32
+
     func serveGetMany(_ request: CacheRequest, usesNear: Bool) {
         guard let keys = WireKeys(request.message.body) else {
             request.reply.reject(.malformed)
@@ -19,6 +22,7 @@ extension OwnerServer {
 
         var items = BatchItems(count: keys.count, withTags: usesNear)
         var missing: [MissingKey] = []
+        var moving: [MissingKey] = []
         for (index, bytes) in keys.enumerated() {
             if index % ByteStore.prefetchBatchSize == 0 {
                 store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize))
@@ -47,7 +51,9 @@ extension OwnerServer {
                 if let refreshStamp {
                     keyLoader.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: refreshStamp)
                 }
-            case .takingOver, .refused:
+            case .takingOver:
+                moving.append(MissingKey(index: index, key: HashedKey(bytes: Array(bytes), hash: key.hash)))
+            case .refused:
                 break  // The caller will retry this key individually.
             case .needsLoad:
                 missing.append(MissingKey(index: index, key: HashedKey(bytes: Array(bytes), hash: key.hash)))
@@ -56,10 +62,29 @@ extension OwnerServer {
             }
         }
 
-        if missing.isEmpty {
-            items.send(request.reply)
-        } else {
+        if !missing.isEmpty {
             loadMissing(missing, addingTo: items, request, usesNear: usesNear)
+        } else if !moving.isEmpty {
+            forward(moving.prefix(Self.forwardedKeysMax), addingTo: items, request.reply, usesNear: usesNear)
+        } else {
+            items.send(request.reply)
+        }
+    }
+
+    /// Reads keys whose slots this peer is still taking over, and then responds. The caller retries the keys that were not found.
+    private func forward(_ keys: ArraySlice<MissingKey>, addingTo storedItems: BatchItems, _ reply: Reply, usesNear: Bool) {
+        let progress = Lock((items: storedItems, remainingCount: keys.count))
+        for moving in keys {
+            keyOwner.readFromTakeoverSource(moving.key) { found in
+                let completed: BatchItems? = progress.withLock { progress in
+                    if let found {
+                        progress.items.append(forwarded: found, moving.index, usesNear: usesNear)
+                    }
+                    progress.remainingCount -= 1
+                    return progress.remainingCount == 0 ? progress.items : nil
+                }
+                completed?.send(reply)
+            }
         }
     }
 

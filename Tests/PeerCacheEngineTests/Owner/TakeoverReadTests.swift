@@ -66,6 +66,22 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func batchNeedsNoIndividualReads() async throws {
+        try await duringTakeover { old, _, keys in
+            let rows = Self.rows(old)
+            var list = rows.keyList(count: keys.count)
+            for key in keys {
+                key.withKeyBytes { _ = list.insert($0) }
+            }
+            let results = try await rows.findMany(list).results
+            let forwardedCount = results.count { result in
+                guard case .cacheable(let value) = result else { return false }
+                return !value.found.isCacheable && String(buffer: value.found.bytes) == Self.value
+            }
+            #expect(forwardedCount == keys.count)
+        }
+    }
+
     @Test func missWaitsForItsSlot() async throws {
         try await duringTakeover { old, newcomer, keys in
             let lowest = hash(keys[0], newcomer)
