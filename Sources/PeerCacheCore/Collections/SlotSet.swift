@@ -33,7 +33,7 @@ package struct SlotSet: Hashable, Sendable {
         }
     }
 
-    package init(_ slots: some Sequence<Slot>) {
+    package init(_ slots: [Slot]) {
         self.init()
         for slot in slots {
             insert(slot)

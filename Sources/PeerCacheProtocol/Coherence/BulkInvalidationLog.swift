@@ -87,7 +87,7 @@ package struct BulkInvalidationLog: Sendable {
         var confirmation = NearConfirmation(number: number, position: position)
         guard start < position else { return confirmation }
         if latestLoss > start {
-            let lostSlots = Slot.all.lazy.filter { lossPositions[$0.index] > start }
+            let lostSlots = Slot.all.filter { lossPositions[$0.index] > start }
             confirmation.lostSlots = SlotSet(lostSlots)
         }
         for cache in caches {

@@ -18,7 +18,8 @@ extension VoterMachine {
         }
 
         for (peer, slots) in queries where !isQuerying(peer) {
-            for part in slots.slots.slices(of: Seal.slotsMax).map(SlotSet.init) {
+            for slice in slots.slots.slices(of: Seal.slotsMax) {
+                let part = SlotSet(Array(slice))
                 let seal = Seal(placement: placement.digest, slots: part, isQuery: true)
                 call(.seal(seal), of: peer, as: .query(peer, part), &effects)
             }

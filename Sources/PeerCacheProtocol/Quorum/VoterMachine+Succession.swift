@@ -91,7 +91,7 @@ extension VoterMachine {
                 for slot in part {
                     groups.add(lists[slot.index], slot)
                 }
-                let set = SlotSet(part)
+                let set = SlotSet(Array(part))
                 let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: placementTime)
                 call(.seal(seal), of: peer, as: .seal(peer, set), &effects)
             }

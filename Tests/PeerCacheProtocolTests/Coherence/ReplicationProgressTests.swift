@@ -70,6 +70,6 @@ import PeerCacheTestTraits
         #expect(progress.slots(sentTo: replica) == SlotSet(slots))
         #expect(progress.slots(sentTo: PeerID(high: 2, low: 2)).isEmpty)
         progress.endRound(hasUnreportedMisses: false)
-        #expect(progress.slots(sentTo: replica) == SlotSet(slots[1...]))
+        #expect(progress.slots(sentTo: replica) == SlotSet(Array(slots[1...])))
     }
 }
