@@ -50,6 +50,7 @@ extension Replicator {
             return
         }
         // This peer is still building the placement. A refusal would cost the requester a delay and a needless exchange of member lists.
+        // If too many requests are waiting, this one is rejected, and the requester retries as it does after a refusal.
         callers.start(reply) { [self] in
             _ = await cluster.table.waitForChange(of: currentDigest, deadline: ClusterClock.monotonicNow + Self.placementWaitMax)
             respond(with: makeBody(), reply)

@@ -40,7 +40,8 @@ extension ReplicaMachine {
         let dueAt = now + configuration.ownerPollInterval
         for (member, poll) in polls {
             let onlyReleases = poll.slots.slots.allSatisfy { slot in
-                guard let copy = states[slot].copy, !states[slot].needsTransfer else { return false }
+                // A former owner must not delay, because its entries of single-copy caches become outdated.
+                guard let copy = states[slot].copy, copy.rank != Rank.owner, !states[slot].needsTransfer else { return false }
                 return states[slot].rank > copy.rank && old.owner(of: slot) == member
             }
             if onlyReleases {

@@ -29,10 +29,8 @@ extension ReplicaMachine {
         var slotsPerPull = PullRequest.slotsMax
         var retryAt = Instant.zero
 
-        var isIdle: Bool {
-            let hasWaitingSlots = !owned.isEmpty || !replicated.isEmpty
-            return !hasWaitingSlots && backgroundCall == nil && urgentCall == nil
-        }
+        var hasWaitingSlots: Bool { !owned.isEmpty || !replicated.isEmpty }
+        var isIdle: Bool { !hasWaitingSlots && backgroundCall == nil && urgentCall == nil }
 
         /// Returns the next slots that requests are waiting for, in round-robin order. A fixed order would starve the slots at its end.
         func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {

@@ -168,9 +168,10 @@ package struct ReplicaMachine: Sendable {
             copy.isServing = states[slot].phase == .owner && hasReported
             copy.hasLaggingReplica = lagging.contains(slot)
 
-            // Only a slot's owner plans with every copy. Other members wait for an owner to serve, or for a replica to catch up.
+            // Only a slot's owner plans with every copy. Other members copy from an owner, or wait for a replica to catch up.
             let isSource = states[slot].phase == .owner || placement.rank(of: requesterIndex, in: slot) == Rank.owner
-            guard isSource || copy.isCatchingUp else { return nil }
+            let canBeCopiedAhead = states[slot].phase == .takingOver && copy.isComplete
+            guard isSource || canBeCopiedAhead || copy.isCatchingUp else { return nil }
             copy.isEmpty = isSource && isEmpty(slot)
             return copy
         }
@@ -303,8 +304,10 @@ package struct ReplicaMachine: Sendable {
         for poll in polls.values where poll.call == nil {
             deadlines.append(poll.dueAt)
         }
-        for source in sources.values where source.backgroundCall == nil || source.retryAt > now {
-            deadlines.append(source.retryAt)
+        for source in sources.values where source.hasWaitingSlots {
+            if source.backgroundCall == nil || source.retryAt > now {
+                deadlines.append(source.retryAt)
+            }
         }
         for source in copyAhead.sources.values where source.call == nil {
             deadlines.append(source.retryAt)

@@ -11,16 +11,22 @@ package struct SlotReport: Hashable, Sendable {
     /// Maps each slot to an element of `copies`, counting from 1. Zero means that there is no copy. The array is empty if `copies` is.
     private var positions: [UInt16] = []
 
+    /// Searching this many copies is faster than hashing one. A long-lived cluster can have more.
+    private static let linearSearchMax = 16
+
     package init(origin: ClockReading, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
         self.origin = origin
+        var indices: [SlotCopy: Int] = [:]  // Used only for lookups.
         for slot in slots.slots {
             guard let copy = copy(slot) else { continue }
             if positions.isEmpty {
                 positions = [UInt16](repeating: 0, count: Slot.count)
             }
-            if let known = copies.firstIndex(of: copy) {
+            let known = copies.count <= Self.linearSearchMax ? copies.firstIndex(of: copy) : indices[copy]
+            if let known {
                 positions[slot.index] = UInt16(known + 1)
             } else {
+                indices[copy] = copies.count
                 copies.append(copy)
                 positions[slot.index] = UInt16(copies.count)
             }

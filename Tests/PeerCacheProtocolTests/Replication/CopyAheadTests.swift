@@ -25,6 +25,16 @@ import Testing
         #expect(Slot.all.allSatisfy { cluster.availability(of: $0, at: 2) == .unavailable })
     }
 
+    @Test func completeCopyIsCopiedWhileItsOwnerWaitsForReports() throws {
+        var cluster = try copying()
+        cluster.handle(.returned, at: 0)
+        cluster.run { $0.from == 2 }
+        let servedCount = cluster.servedCount(at: 0)
+        let copiedCount = cluster.machines[2].provisionalSlots.count
+        #expect(servedCount == 0)
+        #expect(copiedCount == Slot.count)
+    }
+
     @Test func orderlyTakeoverKeepsProvisionalEntries() throws {
         var cluster = try copying()
         cluster.run()
