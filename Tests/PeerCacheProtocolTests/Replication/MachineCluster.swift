@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheProtocol
 
 /// A cluster of replica state machines, connected by a network that the test controls. The machines have no stores, and every slot is
-/// treated as if it had entries.
+/// treated as if it had entries, unless ``slotsAreEmpty`` is set.
 struct MachineCluster {
     struct Call {
         var from: Int
@@ -29,6 +29,7 @@ struct MachineCluster {
     var changes: [(peer: Int, change: ReplicaMachine.StoreChange)] = []
     /// Calls to these peers stay in ``calls``.
     var unresponsive: Set<Int> = []
+    var slotsAreEmpty = false
     private(set) var placement = Placement.empty
     private var availabilities: [[SlotAvailability]]
     private var now: Int64 = 1_000_000_000
@@ -66,7 +67,7 @@ struct MachineCluster {
         machines[peer].handle(
             input,
             now: Instant(monotonic: MonotonicTime(nanoseconds: now), reading: ClockReading(rawValue: UInt64(now))),
-            isEmpty: { _ in false },
+            isEmpty: { [slotsAreEmpty] _ in slotsAreEmpty },
             into: &effects
         )
         perform(effects, at: peer)
@@ -139,6 +140,21 @@ struct MachineCluster {
         }
     }
 
+    /// Delivers all calls, and ticks a machine only at its deadline, until no machine has one.
+    /// - Parameter fails: Returns whether the next call gets no response.
+    mutating func runOnDeadlines(fails: () -> Bool) {
+        let stepsMax = 10_000
+        for _ in 0..<stepsMax {
+            while let call = calls.popLast() {
+                handle(.answered(call.id, fails() ? .none : answer(call)), at: call.from)
+            }
+            let deadlines = machines.map(\.nextDeadline)
+            guard let earliest = deadlines.compactMap({ $0 }).min(), let peer = deadlines.firstIndex(of: earliest) else { return }
+            now = max(now, earliest.monotonic.nanoseconds)
+            handle(.tick, at: peer)
+        }
+    }
+
     private mutating func answer(_ call: Call) -> ReplicaMachine.Response {
         switch call.question {
         case .report(let slots, let digest), .missed(let slots, let digest):
@@ -147,7 +163,12 @@ struct MachineCluster {
                 handle(.missed(slots, reportedBy: ids[call.from]), at: call.to)
             }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = machines[call.to].answer(to: slots, of: ids[call.from], isEmpty: { _ in false }, into: &effects)
+            let answer = machines[call.to].answer(
+                to: slots,
+                of: ids[call.from],
+                isEmpty: { [slotsAreEmpty] _ in slotsAreEmpty },
+                into: &effects
+            )
             perform(effects, at: call.to)
             return .reported(answer)
         case .pull(let request, _, let digest):

@@ -39,6 +39,18 @@ import PeerCacheTestTraits
         #expect(fingerprint == 158_194_794_311_658_420)
     }
 
+    /// Up to 16 members visit every slot, and more members do not.
+    @Test(
+        arguments: [(5, 2_435_996_984_543_085_824), (16, 18_115_087_214_157_050_175), (17, 4_402_025_201_320_801_541)] as [(Int, UInt64)]
+    )
+    func placementOfEqualMembersNeverChanges(count: Int, expected: UInt64) throws {
+        var random = SeededRandom(seed: 13)
+        let members = PlacementMember.random(count, zones: 1, weights: 1...1, from: &random)
+        let placement = try Placement.build(members: members, digest: 1, ranks: Placement.ranksMax)
+        let fingerprint = placement.allAssignments.withUnsafeBytes { publicHash($0) }
+        #expect(fingerprint == expected)
+    }
+
     @Test(arguments: boundCases)
     func noPeerExceedsTheBoundAtAnyRank(count: Int, ranks: Int) throws {
         var random = SeededRandom(seed: UInt64(count))

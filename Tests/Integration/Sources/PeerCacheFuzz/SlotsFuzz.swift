@@ -335,11 +335,13 @@ struct SlotsFuzz {
     }
 
     private func drawPull(_ random: inout FuzzRandom) -> PullRequest {
-        PullRequest(
+        var request = PullRequest(
             slots: Array(Self.slots.prefix(1 + Int(random.next() % 4))),
             bucket: Int(random.next() % UInt64(BucketIndex.perSlot)),
             isBucketOnly: random.next() % 4 == 0
         )
+        request.skipped = [PullRequest.SkippedCache(name: PeerStore.name, positions: random.next())]
+        return request
     }
 
     /// The store of one peer.
