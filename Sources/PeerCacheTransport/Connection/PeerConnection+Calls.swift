@@ -85,8 +85,8 @@ extension PeerConnection {
         }
     }
 
-    /// A callback-based variant of `call`. `completion` is called exactly once. It runs on the connection's event loop if the request was
-    /// sent, and on the calling thread otherwise.
+    /// A callback-based variant of `call`. `completion` is called exactly once. It runs on the connection's event loop for a response or
+    /// a timeout. Otherwise, it runs on the thread that sends the request, stops waiting for it or closes the connection.
     ///
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
