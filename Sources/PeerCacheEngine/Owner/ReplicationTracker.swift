@@ -1,6 +1,7 @@
 /// Tracks how far this owner's writes have been replicated. Callers poll it to trim their journals (`protocol.md, "The caller's journal"`).
 package final class ReplicationTracker: Sendable {
     private let progress = Lock(ReplicationProgress())
+    private let unfinished = UnfinishedWrites()
     private let isChecking = Atomic(false)
     private let cluster: Cluster
     private let replicator: Replicator
@@ -15,7 +16,7 @@ package final class ReplicationTracker: Sendable {
 
     /// Starts tracking a write that may be journaled. Call this before creating the write's stamp, and pass the result to `endWrite`.
     package func beginWrite() -> Int {
-        progress.withLock { $0.beginWrite() }
+        unfinished.begin()
     }
 
     /// Records the replicas that a write is about to be sent to.
@@ -24,16 +25,15 @@ package final class ReplicationTracker: Sendable {
         progress.withLock { $0.willSend(buffer, slot: Slot(hash: hash), to: replicas) }
     }
 
+    /// Records that the write has been sent. Any message sent from now on reaches the replicas after the write.
     package func endWrite(_ buffer: Int) {
-        progress.withLock { $0.endWrite(buffer) }
+        unfinished.end(in: buffer)
     }
 
     /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
     func sent(_ hash: UInt64, to replica: PeerID) {
         progress.withLock { progress in
-            let buffer = progress.beginWrite()
-            progress.willSend(buffer, slot: Slot(hash: hash), to: [replica])
-            progress.endWrite(buffer)
+            progress.willSend(progress.bufferIndex, slot: Slot(hash: hash), to: [replica])
         }
     }
 
@@ -57,9 +57,10 @@ package final class ReplicationTracker: Sendable {
         let wasChecking = isChecking.exchange(true, ordering: .acquiringAndReleasing)
         guard !wasChecking else { return }
         let sentInRound = progress.withLock { progress in
-            // The clock is read under the lock, so every write that begins later gets a higher stamp.
-            progress.beginRound(clock: cluster.clock.nextReading(above: .zero))
-            return progress.sentInRound
+            // The clock is read before the buffers are switched, so every write in the new buffer gets a higher stamp.
+            progress.beginRound(clock: cluster.clock.nextReading(above: .zero)) { unfinished.contains(in: $0) }
+            unfinished.directNewWrites(to: progress.bufferIndex)
+            return progress.sentInRound { unfinished.contains(in: $0) }
         }
         guard let sentInRound else {
             isChecking.store(false, ordering: .releasing)

@@ -7,13 +7,11 @@ package struct ReplicationProgress: Sendable {
     package private(set) var replicatedThrough = ClockReading.zero
     /// The clock reading at which the running round began, or `nil` if no round is running.
     private var roundStart: ClockReading?
-    // `unfinishedWriteCounts` and `sent` are double-buffered. New writes go into one buffer, while the running round checks the other.
-    /// The number of unfinished writes.
-    private var unfinishedWriteCounts = [0, 0]
+    // `sent` is double-buffered. New writes go into one buffer, while the running round checks the other.
     /// For each replica, the slots of the writes that were sent to it.
     private var sent: [[PeerID: SlotSet]] = [[:], [:]]
-    /// The buffer that receives new writes.
-    private var bufferIndex = 0
+    /// The buffer that receives new writes. A write must choose its buffer before its stamp is created.
+    package private(set) var bufferIndex = 0
     /// The buffer that the running round checks.
     private var roundBufferIndex: Int { 1 - bufferIndex }
     /// Whether the last round failed. If so, another round is needed even if there are no new writes.
@@ -23,13 +21,6 @@ package struct ReplicationProgress: Sendable {
 
     package init() {}
 
-    /// Registers a write. Call this before creating the write's stamp, and always call ``endWrite(_:)`` afterwards.
-    /// - Returns: The index to pass to ``willSend(_:slot:to:)`` and to ``endWrite(_:)``.
-    package mutating func beginWrite() -> Int {
-        unfinishedWriteCounts[bufferIndex] += 1
-        return bufferIndex
-    }
-
     /// Records that the write is about to be sent to these replicas. From now on, a broken connection may lose it.
     package mutating func willSend(_ bufferIndex: Int, slot: Slot, to replicas: [PeerID]) {
         for replica in replicas {
@@ -37,16 +28,12 @@ package struct ReplicationProgress: Sendable {
         }
     }
 
-    /// Records that the write has been sent. Any message sent from now on reaches the replicas after the write.
-    package mutating func endWrite(_ bufferIndex: Int) {
-        unfinishedWriteCounts[bufferIndex] -= 1
-    }
-
     /// Begins a round, unless one is running or there is nothing to confirm.
     /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
-    package mutating func beginRound(clock: ClockReading) {
+    /// - Parameter hasUnfinishedWrites: Returns whether a write in the given buffer has not been sent yet.
+    package mutating func beginRound(clock: ClockReading, hasUnfinishedWrites: (Int) -> Bool) {
         guard roundStart == nil else { return }
-        let hasNewWrites = unfinishedWriteCounts[bufferIndex] > 0 || !sent[bufferIndex].isEmpty
+        let hasNewWrites = hasUnfinishedWrites(bufferIndex) || !sent[bufferIndex].isEmpty
         guard hasNewWrites || didLastRoundFail else { return }
 
         roundStart = clock
@@ -59,9 +46,9 @@ package struct ReplicationProgress: Sendable {
         roundStart = nil
     }
 
-    /// The replicas and slots to confirm in this round. `nil` if no round is running, or if the round still has unsent writes.
-    package var sentInRound: [(replica: PeerID, slots: SlotSet)]? {
-        guard roundStart != nil, unfinishedWriteCounts[roundBufferIndex] == 0 else { return nil }
+    /// Returns the replicas and slots to confirm in this round, or `nil` if no round is running or the round still has unsent writes.
+    package func sentInRound(hasUnfinishedWrites: (Int) -> Bool) -> [(replica: PeerID, slots: SlotSet)]? {
+        guard roundStart != nil, !hasUnfinishedWrites(roundBufferIndex) else { return nil }
         let inReplicaOrder = sent[roundBufferIndex].sorted { $0.key < $1.key }
         return inReplicaOrder.map { (replica: $0.key, slots: $0.value) }
     }
@@ -73,7 +60,7 @@ package struct ReplicationProgress: Sendable {
         return recent.union(inRound)
     }
 
-    /// Records the result of checking one of the replicas in ``sentInRound``.
+    /// Records the result of checking one of the replicas in ``sentInRound(hasUnfinishedWrites:)``.
     /// - Parameter connectionCount: The number of open connections to the replica.
     /// - Returns: The slots whose writes the replica may have missed, or `nil` if there are none.
     package mutating func recordCheck(of replica: PeerID, isAnswered: Bool, connectionCount: Int) -> SlotSet? {
