@@ -32,6 +32,7 @@ struct NearRenewalServer: Sendable {
     /// Compares a reader's suspended entries with the stored values. The reader may be this peer.
     func verdicts(on validation: NearValidation, of reader: PeerID) -> [NearValidation.Verdict] {
         guard let cache = validation.cache.withUnsafeBytes({ caches[$0] }) else {
+            // A new instance may register the cache in a moment.
             return validation.verdicts { _, _ in .notServed }
         }
         guard cache.descriptor.renewsNearEntries else { return [] }

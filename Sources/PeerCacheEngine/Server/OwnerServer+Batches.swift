@@ -6,7 +6,7 @@ extension OwnerServer {
         let key: HashedKey
     }
 
-    /// Limits the keys of one batch that are forwarded during a takeover, so that a large batch leaves room for other reads.
+    /// Only the keys of small batches are forwarded during a takeover, because the caller must then validate every value of the response.
     private static let forwardedKeysMax = 32
 
     func serveGetMany(_ request: CacheRequest, usesNear: Bool) {
@@ -62,17 +62,18 @@ extension OwnerServer {
             }
         }
 
+        // The caller reads the moving keys individually if they are not forwarded.
         if !missing.isEmpty {
             loadMissing(missing, addingTo: items, request, usesNear: usesNear)
-        } else if !moving.isEmpty {
-            forward(moving.prefix(Self.forwardedKeysMax), addingTo: items, request.reply, usesNear: usesNear)
+        } else if !moving.isEmpty, keys.count <= Self.forwardedKeysMax {
+            forward(moving, addingTo: items, request.reply, usesNear: usesNear)
         } else {
             items.send(request.reply)
         }
     }
 
     /// Reads keys whose slots this peer is still taking over, and then responds. The caller retries the keys that were not found.
-    private func forward(_ keys: ArraySlice<MissingKey>, addingTo storedItems: BatchItems, _ reply: Reply, usesNear: Bool) {
+    private func forward(_ keys: [MissingKey], addingTo storedItems: BatchItems, _ reply: Reply, usesNear: Bool) {
         let progress = Lock((items: storedItems, remainingCount: keys.count))
         for moving in keys {
             keyOwner.readFromTakeoverSource(moving.key) { found in
