@@ -91,7 +91,10 @@ extension Question {
 
     private static let owned = Question(
         title: "Do calls for a peer's own keys scale with threads?",
-        method: "One peer owns all keys, and its near cache is off. Two threads with separate peers show the most that the machine allows.",
+        method: """
+            One peer owns all keys, so writes have no replicas, and its near cache is off. Two threads with separate peers show the \
+            most that the machine allows.
+            """,
         rows: [
             Row("Reads, one thread", "owned.get.threads1"),
             Row("Reads with two threads, relative to one", "owned.get.scaling2", against: ["separate peers"]),
@@ -171,7 +174,7 @@ extension Question {
 
     private static let features = Question(
         title: "What do rate limits, channels and dependencies cost?",
-        method: "For the dependencies, five peers invalidate 200 keys per second in a cache from which another cache is built.",
+        method: "For the dependencies, five peers invalidate 200 of 1,000 keys per second in a cache from which another cache is built.",
         rows: [
             Row("Rate limiter, 50 callers", "limits.take.50.throughput", against: redis),
             Row("A message reaches nine other instances, median", "channels.all.p50"),

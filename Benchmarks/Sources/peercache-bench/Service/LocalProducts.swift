@@ -16,8 +16,8 @@ struct LocalProducts {
         freePositions = entries.indices.reversed()
     }
 
-    mutating func read(_ id: Int) -> ShopProduct? {
-        guard let position = positions[id], let entry = entries[position], entry.expiry > .now else { return nil }
+    mutating func read(_ id: Int, now: ContinuousClock.Instant) -> ShopProduct? {
+        guard let position = positions[id], let entry = entries[position], entry.expiry > now else { return nil }
         entries[position]?.wasRead = true
         return entry.product
     }

@@ -68,8 +68,19 @@ struct RedisClient: Sendable {
                 guard channel.isActive else { return continuation.resume(throwing: ChannelError.ioOnClosedChannel) }
                 handler.value.waiters.append(contentsOf: repeatElement(nil, count: commandCount - 1))
                 handler.value.waiters.append(continuation)
-                channel.writeAndFlush(request, promise: nil)
+                channel.write(request, promise: nil)
+                scheduleFlush()
             }
+        }
+    }
+
+    /// Flushes after the requests that are already queued on the event loop, so that they share a system call.
+    private func scheduleFlush() {
+        guard !handler.value.isFlushScheduled else { return }
+        handler.value.isFlushScheduled = true
+        channel.eventLoop.execute {
+            handler.value.isFlushScheduled = false
+            channel.flush()
         }
     }
 }
@@ -80,6 +91,7 @@ private final class ReplyHandler: ChannelInboundHandler {
 
     /// One element for each outstanding command. It is nil if no caller needs the reply.
     var waiters = CircularBuffer<CheckedContinuation<RedisClient.Reply, any Error>?>()
+    var isFlushScheduled = false
     private let onMessage: (String) -> Void
     private let messageKind = ByteBuffer(string: "message")
 

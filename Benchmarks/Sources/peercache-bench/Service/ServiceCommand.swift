@@ -51,7 +51,7 @@ struct ServiceCommand: ParsableCommand {
     @Option(help: "Systems, separated by commas.") var systems = "peercache,redis-local,redis,dictionary"
     @Option(help: "Phases, separated by commas.") var phases = "full,paced,read,deploy"
     @Flag(help: "Reduce the memory, so that the products are five times as large as the near cache and the local cache.") var large = false
-    @Option(help: "Seconds for the warm-up.") var warmup = 8.0
+    @Option(help: "Seconds for the warm-up. The default is --seconds.") var warmup: Double?
     @Option(help: "Seconds for the `full` phase. `paced` and `read` take half as long.") var seconds = 8.0
     @Option(help: "Seconds for which a replaced instance keeps running during the deploy.") var pause = 2.0
     @Option(help: "Number of instances of the shop.") var instances = 4
@@ -65,7 +65,7 @@ struct ServiceCommand: ParsableCommand {
                 "--rounds, --seconds, --instances, --products and --rate must be positive, and --users at least --instances"
             )
         }
-        guard warmup >= 0, pause >= 0 else { throw ValidationError("--warmup and --pause must not be negative") }
+        guard (warmup ?? 0) >= 0, pause >= 0 else { throw ValidationError("--warmup and --pause must not be negative") }
         guard try memoryMegabytes() >= Self.memoryMegabytesMin else {
             throw ValidationError("--large would leave a peer less than \(Self.memoryMegabytesMin) MiB; use more --products")
         }
@@ -137,7 +137,7 @@ struct ServiceCommand: ParsableCommand {
         let load = ShopLoad(ports: deployment.ports, users: users)
         let zipf = Zipf(count: products, skew: 0.9)
         _ = try load.run(everyProduct(), during: nil)
-        _ = try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: warmup) }
+        _ = try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: warmup ?? seconds) }
 
         let figures = try phases.flatMap { try measure($0, of: deployment, load, zipf) }
         if system == .peercache, phases.contains(.deploy) {

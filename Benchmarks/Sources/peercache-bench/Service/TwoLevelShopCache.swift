@@ -48,16 +48,18 @@ struct TwoLevelShopCache: ShopCache {
     }
 
     func product(_ id: Int) async throws -> ShopProduct? {
-        if let product = local.state.withLock({ $0.products.read(id) }) {
+        let now = ContinuousClock.now
+        if let product = local.state.withLock({ $0.products.read(id, now: now) }) {
             return product
         }
         return try await products([id]).first
     }
 
     func products(_ ids: [Int]) async throws -> [ShopProduct] {
+        let now = ContinuousClock.now
         var found: [ShopProduct?] = []
         let pending = local.state.withLock { state in
-            found = ids.map { state.products.read($0) }
+            found = ids.map { state.products.read($0, now: now) }
             let missing = ids.indices.filter { found[$0] == nil }
             startFetch(missing.map { ids[$0] }, &state)
             return missing.map { (index: $0, fetch: state.fetches[ids[$0]]) }
