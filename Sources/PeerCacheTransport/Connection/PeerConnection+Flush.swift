@@ -63,7 +63,10 @@ extension PeerConnection {
             // The lock has been released, but direct writes cannot overtake these bytes while `mayHaveBufferedBytes` is set. `take()`
             // leaves each buffer uniquely referenced, so that it can be encrypted in place.
             let urgent = round.urgent.take()?.sealed()
-            let block = round.block.take()?.sealed()
+            var block = round.block.take()?.sealed()
+            if let socket = round.socket, let bytes = block.take() {
+                block = write(bytes, to: socket)
+            }
             write(urgent: urgent, block: block)
 
             if round.mayGrantReservations {
@@ -84,6 +87,8 @@ extension PeerConnection {
         var block: NumberedFrames?
         /// Whether a large value has released memory that other senders are waiting for.
         var mayGrantReservations = false
+        /// The socket, if the block may bypass the channel because no other bytes have to go first.
+        var socket: DirectSocket?
         /// Whether to ask the channel, after the write, if direct writes may resume.
         var checksChannel = false
         var hasMore = false
@@ -112,11 +117,14 @@ extension PeerConnection {
 
         round.hasMore = !state.frames.isEmpty || state.canSendChunk
         state.isFlushScheduled = round.hasMore || state.isReading
-        // Any write may leave bytes in the channel. Ask the channel only if the answer could allow direct writes again.
+        if round.urgent == nil, !state.mayHaveBufferedBytes {
+            round.socket = state.directSocket
+        }
+        // Any write may leave bytes in the channel. Asking the channel is slow, so ask only if the answer could allow direct writes again.
         if round.urgent != nil || round.block != nil {
             state.mayHaveBufferedBytes = true
         }
-        round.checksChannel = state.mayHaveBufferedBytes && state.directSocket != nil && hasFewCalls(state)
+        round.checksChannel = round.socket == nil && state.directSocket != nil && hasFewCalls(state)
         return round
     }
 
@@ -124,6 +132,16 @@ extension PeerConnection {
     /// older than a stamp in that frame.
     private func takeBlock(_ state: inout State) -> NumberedFrames {
         sealer.number(state.frames.takeBlock(reading: clock.reading()))
+    }
+
+    /// Writes a block to the socket, and returns the bytes that the socket has not accepted.
+    private func write(_ block: consuming ByteBuffer, to socket: DirectSocket) -> ByteBuffer? {
+        let count = block.readableBytes
+        socket.write(&block)
+        traffic.add(sent: count - block.readableBytes)
+        guard block.readableBytes == 0 else { return block }
+        state.withLock { $0.mayHaveBufferedBytes = false }
+        return nil
     }
 
     /// Writes both buffers to the channel with a single flush.
