@@ -1,7 +1,26 @@
 /// Writes, and the handling of requests that fail.
 extension PrimaryBackupCache {
     package func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
-        try await write(content, to: key, olderThan: nil)
+        guard cluster.routing.isOwned(key.hash) else {
+            return try await write(content, to: key, olderThan: nil)
+        }
+        // The first attempt needs no router, whose closure would make all threads retain this object.
+        let deadline = cluster.makeDeadline()
+        if let receipt = try await writeAsOwner(KeyOwner.Write(content: content), to: key, deadline) {
+            return receipt
+        }
+        return try await Deadline.limit(to: deadline.time) { try await write(content, to: key, olderThan: nil) }
+    }
+
+    /// Returns `nil` if this peer has refused the write.
+    private func writeAsOwner(_ write: KeyOwner.Write, to key: HashedKey, _ deadline: Deadline) async throws -> WriteReceipt? {
+        let stored = try await keyOwner.write(write, to: key, deadline: deadline)
+        if stored.step == .refuse {
+            return nil
+        }
+        fallbackLoader.noteWrite(of: key, at: stored.stamp)
+        let isCacheable = stored.status == .ok && replicator.isServing(key.hash)
+        return WriteReceipt(stamp: stored.stamp, isCacheable: isCacheable)
     }
 
     /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.
@@ -22,13 +41,10 @@ extension PrimaryBackupCache {
                 let policy = hasFallback && cache.backingStoreThreads == .application ? .unlessSick : Deadline.writePolicy
                 return try await write(content, to: key, olderThan: written, at: owner, routing, deadline, waiting: policy)
             }
-            let stored = try await keyOwner.write(KeyOwner.Write(content: content, olderThan: written), to: key, deadline: deadline)
-            if stored.step == .refuse {
+            guard let receipt = try await writeAsOwner(KeyOwner.Write(content: content, olderThan: written), to: key, deadline) else {
                 return refusedWrite(of: key)
             }
-            fallbackLoader.noteWrite(of: key, at: stored.stamp)
-            let isCacheable = stored.status == .ok && replicator.isServing(key.hash)
-            return .done(WriteReceipt(stamp: stored.stamp, isCacheable: isCacheable))
+            return .done(receipt)
         }
     }
 
