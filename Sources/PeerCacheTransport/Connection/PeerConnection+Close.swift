@@ -108,6 +108,7 @@ extension PeerConnection {
         var urgent: NumberedFrames?
         let remaining: NumberedFrames? = state.withLock { state in
             guard !state.isClosed else { return nil }
+            state.mayHaveBufferedBytes = true
             state.frames.append(goodbye)
             urgent = takeUrgent(&state)
             return sealer.number(state.frames.take(reading: clock.reading()))
