@@ -6,15 +6,12 @@ final class HandoffCluster {
     /// The resources that all processes have used so far, including those that have left.
     struct Usage {
         var cpu = Duration.zero
-        var writtenBytes = 0
         /// The peak resident memory of the largest process.
         var peakBytes = 0
 
         fileprivate mutating func add(_ child: ChildProcess) throws {
             let process = child.processIdentifier
             cpu += .nanoseconds(try Clock.processNanoseconds(of: [process]))
-            // Unlike the counters of sockets, this one includes the connections that have closed.
-            writtenBytes += try ProcessFile.number("wchar", in: "io", of: process)
             peakBytes = max(peakBytes, try ResidentMemory.peak(of: process))
         }
     }

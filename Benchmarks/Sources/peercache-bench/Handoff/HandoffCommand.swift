@@ -12,8 +12,8 @@ struct HandoffCommand: ParsableCommand {
             A second cache has three copies of 1,000 small entries. Four times, a process joins and then the oldest one leaves. Each step \
             waits until all transfers have ended.
 
-            `sent` is every byte that the processes write, so it includes headers, encryption, gossip and a few bytes for each wakeup of \
-            a thread. The minimum counts only keys and values. With an even placement, the fifth process must receive a fifth of all \
+            `sent` is all traffic on the loopback interface, so it includes TCP headers, encryption, gossip and any other program's \
+            traffic. The minimum counts only keys and values. With an even placement, the fifth process must receive a fifth of all \
             copies, and the others must replace a fifth when one leaves. `held` is the share of all copies that exist afterwards.
 
             For the size `full`, every store and near cache is full, and only the peak memory is reported.
@@ -79,6 +79,7 @@ struct HandoffCommand: ParsableCommand {
         }
 
         let before = try cluster.usage()
+        let bytesBefore = try Self.loopbackBytes()
         let time = try ContinuousClock().measure {
             for _ in 0..<Self.peers {
                 try cluster.addPeer()
@@ -89,7 +90,7 @@ struct HandoffCommand: ParsableCommand {
         let after = try cluster.usage()
 
         let name = "handoff.\(megabytes)"
-        let sent = Double(after.writtenBytes - before.writtenBytes) / Double(Self.megabyte)
+        let sent = Double(try Self.loopbackBytes() - bytesBefore) / Double(Self.megabyte)
         measurements.add("\(name).time", time / .seconds(1), "s")
         measurements.add("\(name).cpu", (after.cpu - before.cpu) / .seconds(1), "s")
         measurements.addPeakMemory("\(name).peak", bytes: after.peakBytes, memoryMegabytes: memory)
@@ -103,6 +104,14 @@ struct HandoffCommand: ParsableCommand {
         let held = cluster.states.reduce(0) { $0 + $1.entries }
         measurements.add("\(name).sent", sent, "MB", peer: ("minimum", Double(minimumBytes) / Double(Self.megabyte)))
         measurements.add("\(name).held", 100 * Double(held) / Double(productCopies + cartCopies), "%")
+    }
+
+    /// A process's own I/O counters would omit the bytes that it passes to `send`.
+    private static func loopbackBytes() throws -> Int {
+        let path = "/sys/class/net/lo/statistics/tx_bytes"
+        let text = String(decoding: FileHandle(forReadingAtPath: path)?.availableData ?? Data(), as: UTF8.self)
+        guard let bytes = Int(text.prefix(while: \.isNumber)) else { throw ValidationError("cannot read \(path)") }
+        return bytes
     }
 
     private func measureFullStores(into measurements: inout Measurements) throws {
