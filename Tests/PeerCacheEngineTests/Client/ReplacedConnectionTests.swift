@@ -38,6 +38,8 @@ import PeerCacheTestTraits
             owner.directory.add(replaced)
             owner.directory.retire(replaced.id)
 
+            // The journal replays every write at its first tick with a new lease.
+            cluster.peers[1].engine.writes.journal.tick()
             try await rows.set(key, "v")
             let requests = owner.counters.value(.peerRequests)
             let pulled = replica.counters.value(.bytesPulled)
