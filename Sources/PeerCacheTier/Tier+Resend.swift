@@ -8,26 +8,28 @@ extension Tier {
     private static let inFlightMargin = TimeSpan.seconds(10)
     private static let takeoverPollInterval = Duration.milliseconds(20)
 
+    /// Call this for every placement, because a slot can move to another peer and back between two ticks.
+    func recordTakeovers(among moved: [Slot], in routing: Routing) {
+        let slots = SlotSet(moved.filter { routing.placement.owner(of: $0) == routing.me })
+        state.withLock { $0.takenOverSlots.formUnion(slots) }
+    }
+
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
         let routing = cluster.routing
         let now = ClusterClock.monotonicNow
-        let (old, outageStart) = state.withLock { state in
-            let old = exchange(&state.routing, with: routing)
-            return (old, state.link.outageStart(at: now))
+        let (slots, outageStart) = state.withLock { state in
+            let slots = exchange(&state.takenOverSlots, with: SlotSet())
+            return (slots, state.link.outageStart(at: now))
         }
-        guard let old, old.digest != routing.digest else { return }
-        guard !old.placement.isEmpty, routing.myIndex != nil else { return }
+        guard !slots.isEmpty else { return }
 
         // Resend everything from the start of the last store outage, if there was one.
         let sinceOutage = max(.zero, now - (outageStart ?? now))
         let since = cluster.time - (sinceOutage + Self.inFlightMargin)
         _ = tasks.start {
-            for slot in Slot.all {
-                let isTakenOver = routing.placement.owner(of: slot) == routing.me && old.placement.owner(of: slot) != old.me
-                if isTakenOver {
-                    self.enqueueEntries(slot, since: since)
-                }
+            for slot in slots.slots where routing.placement.owner(of: slot) == routing.me {
+                self.enqueueEntries(slot, since: since)
             }
             self.flush()
         }

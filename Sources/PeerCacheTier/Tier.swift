@@ -41,8 +41,8 @@ package final class Tier: Plugin {
         fileprivate var isStopped = false
         var isFlushing = false
         var isCreatingWatermarks = false
-        /// The routing that `resendAfterTakeover` saw last. It is compared with the current routing to find slots that were taken over.
-        package var routing: Routing?
+        /// The slots that this peer has taken over, and whose recent entries it has not queued yet.
+        var takenOverSlots = SlotSet()
         /// The reason for the last failure. If the same failure repeats, it is not logged as a warning again.
         fileprivate var lastFailureReason = ""
     }
@@ -91,6 +91,8 @@ package final class Tier: Plugin {
         switch event {
         case .tick:
             tick()
+        case .didChangePlacement(let routing, let before, let moved) where !before.isEmpty:
+            recordTakeovers(among: moved, in: routing)
         case .stopped:
             stop()
         default:
