@@ -65,7 +65,8 @@ import Testing
     }
 
     @Test(arguments: Change.allCases) func entriesSurviveAChangeOfOwnerAndAreStillInvalidated(change: Change) async throws {
-        try await withTestCluster(3, configure: { $0 = testConfiguration() }) { cluster in
+        // A small sharer directory would sometimes evict one of these keys, which invalidates its entry.
+        try await withTestCluster(3, configure: { $0 = testConfiguration { $0.memory = .megabytes(256) } }) { cluster in
             let keys = 0..<1200
             let caches = try await filledCaches(cluster.peers, keys)
             try await waitForValidation()
