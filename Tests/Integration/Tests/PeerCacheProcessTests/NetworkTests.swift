@@ -108,7 +108,8 @@ struct NetworkTests {
     @Test func partitionedClusterMergesAfterHealing() async throws {
         try await withHosts { network, members in
             try network.split(first: 2)
-            try await expectConvergedViews(Array(members[..<2]), "the minority forms its own cluster", seconds: 60)
+            // Failed probes worsen the minority's local health, which stretches its timers to nearly a minute.
+            try await expectConvergedViews(Array(members[..<2]), "the minority forms its own cluster", seconds: 120)
             try await expectConvergedViews(Array(members[2...]), "the majority forms its own cluster", seconds: 60)
             try await Task.sleep(for: .seconds(5))
             network.heal()
