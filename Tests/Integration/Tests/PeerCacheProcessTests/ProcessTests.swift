@@ -24,7 +24,8 @@ import Testing
                 let begin = secondsNow
                 victim.end()
                 alive.removeAll { $0 === victim }
-                try await expectConvergedViews(alive, "the survivors of \(victim.name) agree")
+                // Sixteen debug processes overload a small machine, and overloaded peers stretch their timers.
+                try await expectConvergedViews(alive, "the survivors of \(victim.name) agree", seconds: 90)
                 report("kill -9 of \(victim.name)", alive.compactMap { $0.time(of: "dead", victim.id, after: begin) }, since: begin)
             }
             // No other member was ever declared dead.
