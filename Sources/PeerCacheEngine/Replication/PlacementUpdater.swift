@@ -93,18 +93,19 @@ package final class PlacementUpdater: Sendable {
 
     /// Makes a routing visible to requests, and tells the other components.
     private func publish(_ routing: Routing, after change: Change) {
+        let old = cluster.routing.placement
+        let new = routing.placement
+        var moved: [Slot] = []
+        if change.reassignsSlots {
+            moved = Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) }
+        }
+
         // An observer holds no slots and does not vote.
         let updatesLocalSlots = change.reassignsSlots && !cluster.isObserver
         let effects = updatesLocalSlots ? replicator.decide(placementInput(for: routing)) : []
         // Voting under the old placement must stop before the new one becomes visible.
         if updatesLocalSlots, change.affectsVoters {
             plugins.send(.willChangePlacement(routing))
-        }
-        let old = cluster.routing.placement
-        let new = routing.placement
-        var moved: [Slot] = []
-        if change.reassignsSlots {
-            moved = Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) }
         }
         cluster.table.publish(routing)
 
