@@ -31,6 +31,7 @@ extension ReplicaMachine {
         copies = nextCopies.sorted()
         forgetMembers(except: change.presentPeers)
         newMembers += joined
+        updateYielding(after: change.old, present: change.presentPeers)
         // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         polls = SortedMap()
         sources = SortedMap()

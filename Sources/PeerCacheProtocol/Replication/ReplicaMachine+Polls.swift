@@ -56,6 +56,7 @@ extension ReplicaMachine {
 
     mutating func sendPolls(_ effects: inout [Effect]) {
         polls.removeAll { _, poll in poll.slots.isEmpty && poll.call == nil }
+        guard replicaWorkStart <= now else { return }
         for member in polls.keys {
             guard let poll = polls[member], poll.call == nil, poll.dueAt <= now else { continue }
             let id = send(.report(poll.slots, placement: placement.digest), to: member, as: .poll(member, poll.slots), &effects)
@@ -79,16 +80,17 @@ extension ReplicaMachine {
     ) {
         guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
 
-        let delay: Duration
+        let dueAt: Instant
         if report == nil {
-            delay = configuration.placementMismatchRetry
+            dueAt = now + configuration.placementMismatchRetry
         } else {
             let responseTime = now - sentAt
-            delay = max(configuration.ownerPollInterval, responseTime * Self.pollDelayPerResponseTime)
+            let delay = max(configuration.ownerPollInterval, responseTime * Self.pollDelayPerResponseTime)
+            dueAt = max(now, endOfPause(afterRequestAt: sentAt)) + delay
         }
         polls.change(member) { poll in
             poll.call = nil
-            poll.dueAt = now + delay
+            poll.dueAt = dueAt
         }
 
         guard let report else { return }

@@ -28,9 +28,17 @@ extension ReplicaMachine {
         /// The number of slots in the next background call.
         var slotsPerPull = PullRequest.slotsMax
         var retryAt = Instant.zero
+        var backgroundSentAt = Instant.zero
+        /// The end of the pause after the last background call. It does not apply to owned slots.
+        var pausedUntil = Instant.zero
 
         var hasWaitingSlots: Bool { !owned.isEmpty || !replicated.isEmpty }
         var isIdle: Bool { !hasWaitingSlots && backgroundCall == nil && urgentCall == nil }
+
+        /// Returns the earliest time for the next background call.
+        func backgroundDueAt(replicaWorkStart: Instant) -> Instant {
+            owned.isEmpty ? max(retryAt, pausedUntil, replicaWorkStart) : retryAt
+        }
 
         /// Returns the next slots that requests are waiting for, in round-robin order. A fixed order would starve the slots at its end.
         func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
@@ -141,12 +149,14 @@ extension ReplicaMachine {
     mutating func advanceTransfers(_ effects: inout [Effect]) {
         refillTransferBudget()
         sources.removeAll { _, source in source.isIdle }
+        let replicaWorkStart = replicaWorkStart
         for peer in sources.keys {
             guard let retryAt = sources[peer]?.retryAt, retryAt <= now else { continue }
             if let source = sources[peer], source.urgentCall == nil, !demanded.isEmpty {
                 pull(source.nextUrgentSlots(of: demanded), from: peer, priority: .urgent, &effects)
             }
-            if let source = sources[peer], source.backgroundCall == nil, transferBudget > 0 {
+            guard let source = sources[peer], source.backgroundCall == nil, transferBudget > 0 else { continue }
+            if source.backgroundDueAt(replicaWorkStart: replicaWorkStart) <= now {
                 let waiting = source.owned.isEmpty ? source.replicated : source.owned
                 pull(waiting.first(source.slotsPerPull), from: peer, priority: .background, &effects)
             }
@@ -170,7 +180,7 @@ extension ReplicaMachine {
         for slot in slots {
             states[slot].call = id
         }
-        sources.change(peer) { source in
+        sources.change(peer) { [now] source in
             for slot in slots {
                 source.remove(slot)
             }
@@ -180,6 +190,7 @@ extension ReplicaMachine {
                 source.urgentCursor = first.index
             case .background:
                 source.backgroundCall = id
+                source.backgroundSentAt = now
             }
         }
     }
@@ -203,6 +214,10 @@ extension ReplicaMachine {
             delay = configuration.placementMismatchRetry
         default:
             break
+        }
+        if let source = sources[peer], source.backgroundCall == id {
+            let pauseEnd = endOfPause(afterRequestAt: source.backgroundSentAt)
+            sources[peer]?.pausedUntil = pauseEnd
         }
         let retryAt = now + delay
         sources.change(peer) { source in

@@ -61,6 +61,8 @@ package struct ReplicaMachine: Sendable {
     var missed = SortedMap<PeerID, SlotSet>()
     /// The earliest time at which replicas are next told about missed writes.
     var nextMissedNotice: Instant?
+    /// The time until which polls and the transfers of replicated slots yield to other work.
+    var yieldsUntil = Instant.zero
 
     // Transfers.
     /// For each member, the slots that this peer still has to fetch from it.
@@ -301,12 +303,13 @@ package struct ReplicaMachine: Sendable {
                 deadlines.append(takeover.reportsDueAt)
             }
         }
+        let replicaWorkStart = replicaWorkStart
         for poll in polls.values where poll.call == nil {
-            deadlines.append(poll.dueAt)
+            deadlines.append(max(poll.dueAt, replicaWorkStart))
         }
         for source in sources.values where source.hasWaitingSlots {
             if source.backgroundCall == nil || source.retryAt > now {
-                deadlines.append(source.retryAt)
+                deadlines.append(source.backgroundDueAt(replicaWorkStart: replicaWorkStart))
             }
         }
         for source in copyAhead.sources.values where source.call == nil {
