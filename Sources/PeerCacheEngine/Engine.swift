@@ -158,9 +158,11 @@ package final class Engine: Sendable {
         cluster.health.tick()
         callers.revokeLeasesOfSickCallers()
         coherence.tick()
-        writes.replication.tick()
-        replicator.sendRecentReads()
-        writes.journal.tick()
+        PeriodicMessages.send(in: cluster) { messages in
+            writes.replication.tick(&messages)
+            replicator.reportRecentReads(&messages)
+            writes.journal.tick(&messages)
+        }
         links.activateLinks()
         tagForwarder.tick()
         tickLocally()

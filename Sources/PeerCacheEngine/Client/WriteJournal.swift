@@ -60,19 +60,19 @@ package final class WriteJournal: Sendable {
         }
     }
 
-    /// Asks live owners how far they have replicated. If an owner is gone, replays the writes that were sent to it. Called every 100 ms and
-    /// whenever the membership changes.
-    /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, even if this peer's ownership
-    ///   lease is still valid. Members can declare a peer dead before its lease lapses if their connections to it are refused.
-    package func tick(wasDeclaredDead: Bool = false) {
-        replayOrphanedWrites(wasDeclaredDead: wasDeclaredDead)
+    /// Asks live owners how far they have replicated, and replays the writes of the others. Called every 100 ms.
+    func tick(_ messages: inout PeriodicMessages) {
+        replayOrphanedWrites()
         let owners = state.withLock { $0.journal.owners(after: $0.lastPolled) }
         for owner in owners {
-            startPoll(of: owner)
+            startPoll(of: owner, &messages)
         }
     }
 
-    private func replayOrphanedWrites(wasDeclaredDead: Bool) {
+    /// Replays the writes that were sent to owners that are gone. Call this whenever the membership changes.
+    /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, even if this peer's ownership
+    ///   lease is still valid. Members can declare a peer dead before its lease lapses if their connections to it are refused.
+    func replayOrphanedWrites(wasDeclaredDead: Bool = false) {
         let view = cluster.routing.view
         let generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)
@@ -88,11 +88,23 @@ package final class WriteJournal: Sendable {
     }
 
     /// Asks an owner how far it has replicated, and removes the writes up to that point from the journal.
-    private func startPoll(of owner: PeerID) {
+    private func startPoll(of owner: PeerID, _ messages: inout PeriodicMessages) {
         let mayPoll = state.withLock { $0.beginPoll(of: owner) }
         guard mayPoll else { return }
+        if owner == cluster.me {
+            endPoll(of: owner, replicatedThrough: replication.replicatedThrough)
+            return
+        }
+        // An observer connects on demand. This poll then fails, and the next one uses the connection.
+        if cluster.isObserver, cluster.directory.connection(to: owner) == nil {
+            cluster.lifecycle.transport?.connect(to: owner)
+        }
+        replication.askForProgress(of: owner, &messages) { self.endPoll(of: owner, replicatedThrough: $0) }
+    }
+
+    /// This needs a task, because trimming a full journal would stall an event loop.
+    private func endPoll(of owner: PeerID, replicatedThrough clock: ClockReading?) {
         let task = cluster.tasks.start { [self] in
-            let clock = owner == cluster.me ? replication.replicatedThrough : await replication.replicatedThrough(at: owner)
             state.withLock { state in
                 if let clock {
                     state.journal.removeReplicated(through: clock, by: owner)

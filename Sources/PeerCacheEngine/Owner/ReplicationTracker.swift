@@ -30,7 +30,7 @@ package final class ReplicationTracker: Sendable {
         unfinished.end(in: buffer)
     }
 
-    /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
+    /// Records a write that was sent to a replica but not acknowledged. The next ``tick(_:)`` checks whether the write arrived.
     func sent(_ hash: UInt64, to replica: PeerID) {
         progress.withLock { progress in
             progress.willSend(progress.bufferIndex, slot: Slot(hash: hash), to: [replica])
@@ -51,7 +51,7 @@ package final class ReplicationTracker: Sendable {
     }
 
     /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
-    package func tick() {
+    func tick(_ messages: inout PeriodicMessages) {
         // Set the flag before reading the round. Otherwise, the previous check could end the round just after it was read. The result of
         // this check would then be counted for the wrong round.
         let wasChecking = isChecking.exchange(true, ordering: .acquiringAndReleasing)
@@ -67,10 +67,25 @@ package final class ReplicationTracker: Sendable {
             return
         }
 
-        let task = cluster.tasks.start { [self] in
-            for (replica, _) in sentInRound {
-                await checkDelivery(to: replica)
+        if sentInRound.isEmpty {
+            endRound()
+            return
+        }
+        let uncheckedCount = Atomic(sentInRound.count)
+        for (replica, _) in sentInRound {
+            askForProgress(of: replica, &messages) { [self] clock in
+                recordCheck(of: replica, isAnswered: clock != nil)
+                let remainingCount = uncheckedCount.subtract(1, ordering: .acquiringAndReleasing).newValue
+                if remainingCount == 0 {
+                    endRound()
+                }
             }
+        }
+    }
+
+    /// This needs a task, because an event loop must not wait for the replicator's lock. Without one, the next tick repeats the checks.
+    private func endRound() {
+        let task = cluster.tasks.start { [self] in
             let hasUnreportedMisses = replicator.hasUnreportedMisses
             progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }
             isChecking.store(false, ordering: .releasing)
@@ -81,8 +96,7 @@ package final class ReplicationTracker: Sendable {
     }
 
     /// Reports the slots in which a replica may have missed a write of this round.
-    private func checkDelivery(to replica: PeerID) async {
-        let isAnswered = await replicatedThrough(at: replica) != nil
+    private func recordCheck(of replica: PeerID, isAnswered: Bool) {
         let connectionCount = cluster.directory.connectionCount(to: replica)
         let missed = progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: connectionCount) }
         if let missed {
@@ -90,11 +104,18 @@ package final class ReplicationTracker: Sendable {
         }
     }
 
-    /// Asks another peer how far its own writes have been replicated. Returns `nil` if the peer does not respond. A response also proves
-    /// that the peer has applied all earlier messages from this peer.
-    func replicatedThrough(at other: PeerID) async -> ClockReading? {
-        let response = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout)
-        guard case .clock(let clock, _) = response else { return nil }
-        return clock
+    /// Asks another peer how far its own writes have been replicated. A response also proves that the peer has applied all earlier messages
+    /// from this peer.
+    /// - Parameter completion: Receives `nil` if the peer does not respond. It may run on an event loop.
+    func askForProgress(of other: PeerID, _ messages: inout PeriodicMessages, completion: @escaping @Sendable (ClockReading?) -> Void) {
+        messages.add(for: other) { [cluster] in
+            _ = cluster.send(Message(.readClock), to: other, timeout: cluster.defaultTimeout, waiting: .untilTimeout) { response in
+                if case .clock(let clock, _) = response {
+                    completion(clock)
+                } else {
+                    completion(nil)
+                }
+            }
+        }
     }
 }

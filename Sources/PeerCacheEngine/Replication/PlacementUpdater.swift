@@ -116,7 +116,7 @@ package final class PlacementUpdater: Sendable {
         }
         plugins.send(.didChangePlacement(routing, before: old, moved: moved))
         replicator.send(effects)
-        writes.journal.tick()
+        writes.journal.replayOrphanedWrites()
         removalRetrier.tick()
     }
 
@@ -133,7 +133,7 @@ package final class PlacementUpdater: Sendable {
     /// Marks local data as stale after this peer was declared dead, because other peers have owned its slots in the meantime.
     package func rejoinedAfterDeclaredDead() {
         replicator.handle(.returned)
-        writes.journal.tick(wasDeclaredDead: true)
+        writes.journal.replayOrphanedWrites(wasDeclaredDead: true)
         coherence.near.removeAll()
         coherence.invalidateAll()
     }

@@ -18,6 +18,15 @@ extension PeerConnection {
         channel.eventLoop.execute { self.flush() }
     }
 
+    /// Lets the messages that `send` queues share a write. It must not block, because other threads' messages wait for that write too.
+    package func withOneFlush(_ send: () -> Void) {
+        let needsFlush = state.withLock { $0.beginFlush() }
+        send()
+        if needsFlush {
+            scheduleFlush()
+        }
+    }
+
     /// The maximum number of requests in flight for direct writes. With more requests, batching on the event loop is cheaper.
     private static let directCallsMax = 2
     /// The maximum size of a direct write. It is small because the lock is held during the write.

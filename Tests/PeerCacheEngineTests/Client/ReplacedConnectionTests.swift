@@ -39,7 +39,7 @@ import PeerCacheTestTraits
             owner.directory.retire(replaced.id)
 
             // The journal replays every write at its first tick with a new lease.
-            cluster.peers[1].engine.writes.journal.tick()
+            cluster.peers[1].engine.writes.journal.replayOrphanedWrites()
             try await rows.set(key, "v")
             let requests = owner.counters.value(.peerRequests)
             let pulled = replica.counters.value(.bytesPulled)

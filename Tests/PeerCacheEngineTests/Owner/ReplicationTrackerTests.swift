@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .replicate else { return false }
                 stamp.withLock { $0 = request.stamp }
-                peer.engine.writes.replication.tick()
+                PeriodicMessages.send(in: peer.cluster) { peer.engine.writes.replication.tick(&$0) }
                 connection.respond(WireResponse(id: request.id, status: .ok))
                 return true
             }
