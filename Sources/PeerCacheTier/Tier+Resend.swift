@@ -16,7 +16,6 @@ extension Tier {
 
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
-        let routing = cluster.routing
         let now = ClusterClock.monotonicNow
         let (slots, outageStart) = state.withLock { state in
             let slots = exchange(&state.takenOverSlots, with: SlotSet())
@@ -27,12 +26,43 @@ extension Tier {
         // Resend everything from the start of the last store outage, if there was one.
         let sinceOutage = max(.zero, now - (outageStart ?? now))
         let since = cluster.time - (sinceOutage + Self.inFlightMargin)
-        _ = tasks.start {
-            for slot in slots.slots where routing.placement.owner(of: slot) == routing.me {
-                self.enqueueEntries(slot, since: since)
-            }
-            self.flush()
+        let task = tasks.start { await self.resend(slots, since: since) }
+        if task == nil {
+            state.withLock { $0.takenOverSlots.formUnion(slots) }
         }
+    }
+
+    /// A slot that is still being fetched is resent twice, because its takeover may bring newer entries or may never finish.
+    private func resend(_ slots: SlotSet, since: WallTime) async {
+        let owned = slots.slots.filter(isOwned)
+        let unfinished = owned.filter { !isServing($0) }
+        for slot in owned {
+            enqueueEntries(slot, since: since)
+        }
+        flush()
+
+        for slot in unfinished {
+            guard await waitForTakeover(of: slot) else { continue }
+            enqueueEntries(slot, since: since)
+        }
+        flush()
+    }
+
+    private func isOwned(_ slot: Slot) -> Bool {
+        cluster.routing.placement.owner(of: slot) == cluster.me
+    }
+
+    private func isServing(_ slot: Slot) -> Bool {
+        replicator.availability(of: slot) == .owner && replicator.lease.isHeld
+    }
+
+    /// Returns `false` if the slot has moved to another peer, or the task was cancelled.
+    private func waitForTakeover(of slot: Slot) async -> Bool {
+        while !isServing(slot) {
+            guard isOwned(slot), !Task.isCancelled else { return false }
+            try? await ClusterClock.sleep(for: Self.takeoverPollInterval)
+        }
+        return true
     }
 
     /// Resends all of this peer's entries if the dataset has changed. The outbox is allowed to drain between one slot and the next.
@@ -72,16 +102,9 @@ extension Tier {
         }
         guard hasEntries else { return true }
 
-        for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
+        for slot in Slot.all where isOwned(slot) {
             // Wait until any takeover of the slot is complete, because the slot may still receive newer entries.
-            while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {
-                guard cluster.routing.placement.owner(of: slot) == cluster.me else { return false }
-                do {
-                    try await ClusterClock.sleep(for: Self.takeoverPollInterval)
-                } catch {
-                    return false
-                }
-            }
+            guard await waitForTakeover(of: slot) else { return false }
             enqueueEntries(slot, since: .distantPast)
             while pendingCount > Self.pendingChangesMax {
                 flush()

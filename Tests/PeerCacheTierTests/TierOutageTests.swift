@@ -161,6 +161,38 @@ import PeerCacheTestTraits
         }
     }
 
+    /// The successor has no copy, and the low transfer rate makes the tombstones arrive long after the placement has changed.
+    @Test func newOwnerWritesRemovalsThatArriveLateInATakeover() async throws {
+        let options = CacheOptions(copies: 1, nearFor: .zero)
+        let removedKeys = 0..<60
+        let ballast = String(repeating: "x", count: 10_000)
+        let store = store
+        try await withCluster(of: 2) {
+            $0.tier = .store(store, timeout: .milliseconds(100))
+            $0.transferRate = .bytes(64 * 1024)
+        } _: { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
+            try await eventually("the peers are ready") { peers.allSatisfy { $0.tier?.isUp == true && $0.readiness.isReady } }
+            for key in 0..<120 {
+                try await caches[1].set(key, removedKeys.contains(key) ? "old" : ballast)
+            }
+            try await waitUntilFlushed(peers)
+            store.setMode(.fails)
+            for key in removedKeys {
+                try await caches[1].remove(key)
+            }
+            await peers[1].stop()
+            store.setMode(.works)
+            try await waitUntilFlushed([peers[0]])
+        }
+        try await withPeers(1, options: options, hasLoader: false) { _, caches in
+            for key in removedKeys {
+                try await caches[0].expect(key, nil)
+            }
+            try await caches[0].expect(removedKeys.upperBound, ballast)
+        }
+    }
+
     @Test func manyChangesDuringAnOutageClearTheTier() async throws {
         try await withPeers(1, timeout: .milliseconds(100), hasLoader: false) { peers, caches in
             try await caches[0].set(-1, "old")
