@@ -14,7 +14,11 @@ extension PrimaryBackupCache {
     /// Returns a failed attempt for a write that this peer has refused as the key's owner.
     func refusedWrite<Result>(of key: HashedKey) -> KeyRouter.Attempt<Result> {
         guard keyOwner.writeRefusalReason(for: key) == .lockedKey else { return notServing(key) }
-        return .failed(.refused(hasSamePlacement: true), error(for: Refusal(by: cluster.me, reason: .lockedKey)))
+        return .failed(.refused(hasSamePlacement: true), refusedWriteError(for: key))
+    }
+
+    func refusedWriteError(for key: HashedKey) -> EngineError {
+        error(for: Refusal(by: cluster.me, reason: keyOwner.writeRefusalReason(for: key)))
     }
 
     /// Returns a failed attempt for a write to which another peer has responded `notOwner`.

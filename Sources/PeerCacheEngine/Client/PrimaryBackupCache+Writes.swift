@@ -9,6 +9,7 @@ extension PrimaryBackupCache {
         if let receipt = try await writeAsOwner(KeyOwner.Write(content: content), to: key, deadline) {
             return receipt
         }
+        guard ClusterClock.monotonicNow < deadline.time else { throw refusedWriteError(for: key) }
         return try await Deadline.limit(to: deadline.time) { try await write(content, to: key, olderThan: nil) }
     }
 

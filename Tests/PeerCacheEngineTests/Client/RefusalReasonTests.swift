@@ -66,6 +66,23 @@ import Testing
         }
     }
 
+    /// The wait for a lock ends at the first tick after the deadline. A second attempt would wait for another tick.
+    @Test func ownerDoesNotRetryAWriteAfterItsDeadline() async throws {
+        try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
+            let caches = cluster.peers.map(cache)
+            try await cluster.settle()
+            let key = try key(of: cluster.peers[1], isServed: true)
+            let locked = try await lock(key, from: cluster.peers[2], within: .seconds(20))
+            await ClusterClock.waitForNextTick()
+            try await ClusterClock.sleep(for: .milliseconds(50))
+
+            let deadline = ClusterClock.monotonicNow + .seconds(1)
+            await expectError(naming: "locked") { try await caches[1].set(key, 1) }
+            #expect(ClusterClock.monotonicNow < deadline + ClusterClock.tickInterval)
+            locked?.release()
+        }
+    }
+
     /// The owner makes the call, because it queues the writes of other peers behind a lock instead of refusing them.
     @Test func errorNamesALockedKey() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
