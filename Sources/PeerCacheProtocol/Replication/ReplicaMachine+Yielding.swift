@@ -7,6 +7,8 @@ internal import PeerCacheCore
 extension ReplicaMachine {
     /// While replicas yield, the pause after a request is this many times its response time. Busy peers therefore pause for longer.
     private static let pausePerResponseTime = 6
+    /// A response within this time shows that neither peer is busy, so no pause follows.
+    private static let quickResponseMax = Duration.milliseconds(2)
 
     /// Starts to yield if slots have moved and all their holders are still there. After a crash, the missing copies are urgent.
     mutating func updateYielding(after old: Placement, present: Set<PeerID>) {
@@ -18,6 +20,7 @@ extension ReplicaMachine {
     /// Returns the earliest time for a replica's next request, given that the response to its last one has just arrived.
     func endOfPause(afterRequestAt sentAt: Instant) -> Instant {
         let responseTime = now - sentAt
+        guard responseTime > Self.quickResponseMax else { return now }
         return min(now + responseTime * Self.pausePerResponseTime, yieldsUntil)
     }
 
