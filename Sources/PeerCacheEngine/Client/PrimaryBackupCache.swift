@@ -112,9 +112,6 @@ package final class PrimaryBackupCache: Consistency {
             }
             return notServing(key, canLoad: intent.canLoad(in: cache))
         case .refused:
-            if let found = keyOwner.readAsPreviousOwner(key) {
-                return .done(.found(found))
-            }
             return notServing(key, canLoad: intent.canLoad(in: cache))
         case .needsLoad:
             break
