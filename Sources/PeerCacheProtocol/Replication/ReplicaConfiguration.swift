@@ -8,7 +8,7 @@ package struct ReplicaConfiguration: Hashable, Sendable {
     package var ownerPollInterval: Duration = .milliseconds(100)
     /// How long an orderly handoff waits for the reports that it does not need. With all reports, the replicas need not copy the slots.
     package var lateReportWait: Duration = .milliseconds(100)
-    /// How long after a planned change replicas yield to takeovers and requests. This is the longest delay that yielding can cause.
+    /// How long after a planned change replicas yield to takeovers and requests.
     package var replicaYieldTime: Duration = .seconds(2)
     /// How long copies stay usable while no member owns any slot.
     package var ownerlessLimit: Duration = .seconds(10)

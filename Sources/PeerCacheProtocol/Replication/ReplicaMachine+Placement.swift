@@ -31,11 +31,11 @@ extension ReplicaMachine {
         copies = nextCopies.sorted()
         forgetMembers(except: change.presentPeers)
         newMembers += joined
-        updateYielding(after: change.old, present: change.presentPeers)
         // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         polls = SortedMap()
         sources = SortedMap()
         plannedSources = SortedMap()
+        updateYielding(after: change.old, hasLostMember: !presentBefore.isSubset(of: change.presentPeers))
 
         if !next.isEmpty {
             ownerlessSince = nil

@@ -56,7 +56,7 @@ extension ReplicaMachine {
 
     mutating func sendPolls(_ effects: inout [Effect]) {
         polls.removeAll { _, poll in poll.slots.isEmpty && poll.call == nil }
-        guard replicaWorkStart <= now else { return }
+        guard pollStart <= now else { return }
         for member in polls.keys {
             guard let poll = polls[member], poll.call == nil, poll.dueAt <= now else { continue }
             let id = send(.report(poll.slots, placement: placement.digest), to: member, as: .poll(member, poll.slots), &effects)
@@ -86,7 +86,8 @@ extension ReplicaMachine {
         } else {
             let responseTime = now - sentAt
             let delay = max(configuration.ownerPollInterval, responseTime * Self.pollDelayPerResponseTime)
-            dueAt = max(now, endOfPause(afterRequestAt: sentAt)) + delay
+            let pauseEnd = pollsMayYield ? endOfPause(afterRequestAt: sentAt) : now
+            dueAt = max(now, pauseEnd) + delay
         }
         polls.change(member) { poll in
             poll.call = nil

@@ -106,6 +106,7 @@ extension ReplicaMachine {
             // A peer reports itself if it was declared dead. Other peers have then confirmed writes in its place.
             let wasReplicaThroughout = wasReplicaUntilNow && reporter != me
             copy.staleness = wasReplicaThroughout ? .missedSingleWrites : .possiblyReplaced
+            stopYielding()
             states[slot].copy = copy
             states[slot].needsTransfer = true
             if states[slot].rank == Rank.owner {

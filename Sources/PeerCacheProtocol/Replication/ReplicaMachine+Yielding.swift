@@ -10,12 +10,28 @@ extension ReplicaMachine {
     /// A response within this time shows that neither peer is busy, so no pause follows.
     private static let quickResponseMax = Duration.milliseconds(2)
 
-    /// Starts to yield if slots have moved and all their holders are still there. After a crash, the missing copies are urgent.
-    mutating func updateYielding(after old: Placement, present: Set<PeerID>) {
-        guard old.members != placement.members else { return }
-        let isPlanned = !old.isEmpty && old.members.allSatisfy { $0.id == me || present.contains($0.id) }
-        yieldsUntil = isPlanned ? now + configuration.replicaYieldTime : .zero
+    /// Starts to yield if slots have moved, unless copies may be missing. Call this before the slots get their new roles.
+    mutating func updateYielding(after old: Placement, hasLostMember: Bool) {
+        if hasLostMember {
+            stopYielding()
+        } else if !old.isEmpty, old.members != placement.members, unsettledCount == 0 {
+            yieldsUntil = now + configuration.replicaYieldTime
+        }
     }
+
+    /// Ends all pauses, because a slot may have fewer copies than it should.
+    mutating func stopYielding() {
+        guard now < yieldsUntil else { return }
+        yieldsUntil = .zero
+        sources.updateAll { _, source in source.pausedUntil = .zero }
+        polls.updateAll { _, poll in poll.dueAt = .zero }
+    }
+
+    /// A former owner's entries of single-copy caches become outdated, and it releases them only after a poll.
+    var pollsMayYield: Bool { copies.first != 1 }
+
+    /// The earliest time for any poll.
+    var pollStart: Instant { pollsMayYield ? replicaWorkStart : .zero }
 
     /// Returns the earliest time for a replica's next request, given that the response to its last one has just arrived.
     func endOfPause(afterRequestAt sentAt: Instant) -> Instant {
@@ -24,7 +40,7 @@ extension ReplicaMachine {
         return min(now + responseTime * Self.pausePerResponseTime, yieldsUntil)
     }
 
-    /// The earliest time for any request of a replica. It is in the past unless this peer is taking over slots.
+    /// The earliest time for the work of a replica. It is in the past unless this peer is taking over slots.
     var replicaWorkStart: Instant {
         let isTakingOver = takeover?.slots.isEmpty == false || sources.values.contains { !$0.owned.isEmpty }
         return isTakingOver ? yieldsUntil : .zero

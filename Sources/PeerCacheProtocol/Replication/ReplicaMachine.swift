@@ -303,9 +303,10 @@ package struct ReplicaMachine: Sendable {
                 deadlines.append(takeover.reportsDueAt)
             }
         }
+        let pollStart = pollStart
         let replicaWorkStart = replicaWorkStart
         for poll in polls.values where poll.call == nil {
-            deadlines.append(max(poll.dueAt, replicaWorkStart))
+            deadlines.append(max(poll.dueAt, pollStart))
         }
         for source in sources.values where source.hasWaitingSlots {
             if source.backgroundCall == nil || source.retryAt > now {

@@ -6,8 +6,8 @@ import Testing
 /// Tests how replicas give way to takeovers and requests after a planned change.
 @Suite(.parallel) struct ReplicaYieldingTests {
     /// Returns a cluster in which peer 2 has just lost its slots, and is still reachable unless it has crashed.
-    private func withoutLastPeer(hasCrashed: Bool) throws -> MachineCluster {
-        var cluster = MachineCluster(peers: 3, copies: [2])
+    private func withoutLastPeer(hasCrashed: Bool, copies: [Int] = [2]) throws -> MachineCluster {
+        var cluster = MachineCluster(peers: 3, copies: copies)
         try cluster.setPlacement([0, 1, 2])
         cluster.run()
         cluster.pages = []
@@ -22,6 +22,15 @@ import Testing
         return placement.owner(of: request.slots[0]) != placement.members[0].id
     }
 
+    /// Returns whether peer 0 is asking about slots that peer 1 owns.
+    private func hasPoll(in cluster: MachineCluster) -> Bool {
+        let replicated = SlotSet(cluster.slots(ownedBy: 1))
+        return cluster.calls.contains { call in
+            guard call.from == 0, case .report(let slots, _) = call.question else { return false }
+            return !slots.intersection(replicated).isEmpty
+        }
+    }
+
     @Test func stuckTakeoverDelaysReplicasOnlyBriefly() throws {
         var cluster = try withoutLastPeer(hasCrashed: false)
         cluster.run { $0.to != 2 }
@@ -31,6 +40,28 @@ import Testing
         cluster.run(seconds: 2) { $0.to != 2 }
         let laterCount = cluster.pages.count
         #expect(laterCount > 0)
+    }
+
+    @Test func missedWriteEndsTheYielding() throws {
+        var cluster = try withoutLastPeer(hasCrashed: false)
+        cluster.handle(.missed(SlotSet(cluster.slots(ownedBy: 1)), reportedBy: cluster.ids[1]), at: 0)
+        cluster.run { $0.to != 2 }
+        let receivers = Set(cluster.pages.map(\.to))
+        #expect(receivers == [0])
+    }
+
+    @Test func crashOfTheLeavingPeerEndsTheYielding() throws {
+        var cluster = try withoutLastPeer(hasCrashed: false)
+        cluster.calls = []
+        try cluster.setPlacement([0, 1])
+        let hasPolled = hasPoll(in: cluster)
+        #expect(hasPolled)
+    }
+
+    @Test(arguments: [[2], [1, 2]]) func pollsDoNotYieldWithASingleCopyCache(copies: [Int]) throws {
+        let cluster = try withoutLastPeer(hasCrashed: false, copies: copies)
+        let hasPolled = hasPoll(in: cluster)
+        #expect(hasPolled == copies.contains(1))
     }
 
     @Test(arguments: [false, true]) func slowResponsePausesCopyingUnlessAPeerHasCrashed(hasCrashed: Bool) throws {
