@@ -35,17 +35,24 @@ extension Tier {
     /// A slot that is still being fetched is resent twice, because its takeover may bring newer entries or may never finish.
     private func resend(_ slots: SlotSet, since: WallTime) async {
         let owned = slots.slots.filter(isOwned)
-        let unfinished = owned.filter { !isServing($0) }
+        var unfinished = SlotSet(owned.filter { !isServing($0) })
         for slot in owned {
             enqueueEntries(slot, since: since)
         }
         flush()
 
-        for slot in unfinished {
-            guard await waitForTakeover(of: slot) else { continue }
-            enqueueEntries(slot, since: since)
+        while !unfinished.isEmpty, !Task.isCancelled {
+            await ClusterClock.waitForNextTick()
+            for slot in unfinished.slots {
+                if isServing(slot) {
+                    enqueueEntries(slot, since: since)
+                    unfinished.remove(slot)
+                } else if !isOwned(slot) {
+                    unfinished.remove(slot)
+                }
+            }
+            flush()
         }
-        flush()
     }
 
     private func isOwned(_ slot: Slot) -> Bool {
