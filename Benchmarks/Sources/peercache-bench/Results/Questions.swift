@@ -46,6 +46,7 @@ extension Question {
             """,
         chart: "service",
         rows: shopRows("Full load", "service.full", in: "service") + shopRows("Rolling deploy", "service.deploy", in: "service") + [
+            Row("Rolling deploy: duration", "service.deploy.duration", against: shops),
             Row("Rolling deploy: failed requests", "service.deploy.failed", against: shops),
             Row("Rolling deploy: peak memory of an instance", "service.deploy.peak", against: ["recommended"]),
             Row("At 1,000 requests per second: median latency", "service.paced.p50", against: shops),

@@ -168,6 +168,7 @@ struct ServiceCommand: ParsableCommand {
             return [Figure(metric: "read.cpu", value: cpu / Self.readsPerRequest, unit: "µs")]
         }
         return [
+            Figure(metric: "\(phase).duration", value: count / result.throughput, unit: "s"),
             Figure(metric: "\(phase).throughput", value: result.throughput, unit: "1/s"),
             Figure(metric: "\(phase).p50", value: result.p50 / 1000, unit: "ms"),
             Figure(metric: "\(phase).p99", value: result.p99 / 1000, unit: "ms"),
