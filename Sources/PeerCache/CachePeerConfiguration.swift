@@ -103,6 +103,7 @@ public struct CachePeerConfiguration: Sendable {
 
     /// How long a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. Defaults to 20 s. With zero, values that
     /// only this peer stores are lost. Keep `handOverTimeout + leaveGrace` shorter than the time that the system allows for a shutdown.
+    /// On a busy cluster, allow two seconds more than the transfer needs, because replicas first give way to requests.
     public var handOverTimeout: Duration = .seconds(20)
 
     /// The number of bytes per second that this peer may fetch when it takes over keys, 64 KiB...16 GiB. A higher rate finishes sooner but
