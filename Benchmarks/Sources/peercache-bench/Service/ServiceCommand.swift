@@ -18,7 +18,8 @@ struct ServiceCommand: ParsableCommand {
             adds a local cache of decoded products, which is as large as the near cache, coalesces misses and is invalidated by pub/sub. \
             `dictionary` is the floor. Its instances share nothing and serve stale products, and it runs only the `full` phase.
 
-            Each round starts new processes, loads every product once, and warms up with the requests of the `read` phase. In `full`, \
+            Each round starts new processes, reads every product on every instance (with --large, on one of them), and warms up with the \
+            requests of the `read` phase. In `full`, \
             every user sends its next request as soon as it has a response. In `paced`, the users send --rate requests per second. In \
             `read`, a request reads 100 products one by one, so that its CPU time is almost entirely the cache's. `deploy` is like \
             `full`, while all instances are replaced one at a time.
@@ -136,7 +137,11 @@ struct ServiceCommand: ParsableCommand {
         defer { deployment.stop() }
         let load = ShopLoad(ports: deployment.ports, users: users)
         let zipf = Zipf(count: products, skew: 0.9)
-        _ = try load.run(everyProduct(), during: nil)
+        if large {
+            _ = try load.run(everyProduct(), during: nil)
+        } else {
+            try fillEveryInstance(of: deployment)
+        }
         _ = try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: warmup ?? seconds) }
 
         let figures = try phases.flatMap { try measure($0, of: deployment, load, zipf) }
@@ -216,14 +221,27 @@ struct ServiceCommand: ParsableCommand {
         }
     }
 
-    private func everyProduct() -> ShopLoad.Requests {
+    /// Has each instance read every product. After a timed warm-up alone, a system's hit ratio would depend on its speed and the machine's.
+    private func fillEveryInstance(of deployment: ShopDeployment) throws {
+        let listLength = 10
+        for port in deployment.ports.all.withLock({ $0 }) {
+            let ports = ShopDeployment.Ports()
+            ports.all.withLock { $0 = [port] }
+            let lists = everyProduct(route: "lists", perRequest: listLength)
+            _ = try ShopLoad(ports: ports, users: users).run(lists, during: nil)
+        }
+    }
+
+    private func everyProduct(route: String = "products", perRequest count: Int = 1) -> ShopLoad.Requests {
         final class Counter: Sendable {
             let next = Atomic(0)
         }
         let counter = Counter()
         return { [products] _ in
-            let id = counter.next.add(1, ordering: .relaxed).oldValue
-            return id < products ? "GET /products/\(id)" : nil
+            let first = counter.next.add(count, ordering: .relaxed).oldValue
+            guard first < products else { return nil }
+            let ids = first..<min(first + count, products)
+            return "GET /\(route)/" + ids.map { "\($0)" }.joined(separator: ",")
         }
     }
 }
