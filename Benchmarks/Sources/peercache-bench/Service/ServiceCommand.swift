@@ -19,10 +19,9 @@ struct ServiceCommand: ParsableCommand {
             `dictionary` is the floor. Its instances share nothing and serve stale products, and it runs only the `full` phase.
 
             Each round starts new processes, reads every product on every instance (with --large, on one of them), and warms up with the \
-            requests of the `read` phase. In `full`, \
-            every user sends its next request as soon as it has a response. In `paced`, the users send --rate requests per second. In \
-            `read`, a request reads 100 products one by one, so that its CPU time is almost entirely the cache's. `deploy` is like \
-            `full`, while all instances are replaced one at a time.
+            requests of the `read` phase. In `full`, every user sends its next request as soon as it has a response. In `paced`, the \
+            users send --rate requests per second. In `read`, a request reads 100 products one by one, so that its CPU time is almost \
+            entirely the cache's. `deploy` is like `full`, while all instances are replaced one at a time.
 
             CPU time and resident memory are sums over all instances and the Redis server. They exclude the load generator, which shares \
             their cores. A read of a product is stale if it misses a change whose invalidation had returned before the read began. \
