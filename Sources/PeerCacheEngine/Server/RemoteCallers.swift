@@ -24,8 +24,8 @@ package final class RemoteCallers: Sendable {
     /// A load lease that a remote caller holds.
     private struct Lease {
         let loader: KeyLoader
-        /// The ID of the request for which the lease was granted.
-        let request: UInt64
+        /// The ID of the request for which the lease was granted, or `nil` if that request came on an earlier connection.
+        let request: UInt64?
     }
 
     /// The kinds of task that are counted and limited separately.
@@ -65,6 +65,13 @@ package final class RemoteCallers: Sendable {
             case .offloaded:
                 offloadedTaskCount -= 1
             }
+        }
+
+        mutating func takeLeases(from other: inout Caller) {
+            for (id, lease) in other.leases {
+                leases[id] = Lease(loader: lease.loader, request: nil)
+            }
+            other.leases = [:]
         }
 
         mutating func addWaiter(_ load: Load, _ request: UInt64) -> UInt64? {
@@ -147,9 +154,16 @@ package final class RemoteCallers: Sendable {
         }
     }
 
-    /// Releases all loads and leases of a connection.
+    /// Releases all loads and leases of a connection. If it was only a duplicate, its leases move to the connection that remains.
     package func closed(_ connection: PeerConnection) {
-        let caller = callers.withLock { $0.removeValue(forKey: ObjectIdentifier(connection)) }
+        let replacement = connection.closedGracefully ? cluster.directory.connection(to: connection.peer) : nil
+        let caller = callers.withLock { callers -> Caller? in
+            guard var caller = callers.removeValue(forKey: ObjectIdentifier(connection)) else { return nil }
+            if let replacement {
+                callers[ObjectIdentifier(replacement)]?.takeLeases(from: &caller)
+            }
+            return caller
+        }
         guard let caller else { return }
         for (_, loads) in caller.loads.sorted(by: { $0.key < $1.key }) {
             abandon(loads)

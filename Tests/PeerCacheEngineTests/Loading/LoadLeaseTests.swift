@@ -1,7 +1,8 @@
 @testable import PeerCache
 @testable import PeerCacheEngine
 import PeerCacheCore
-import PeerCacheTransport
+import PeerCacheMembership
+@testable import PeerCacheTransport
 import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
@@ -87,6 +88,41 @@ import PeerCacheTestTraits
         }
         #expect(loads.withLock { $0.old } == keys.count)
         #expect(loads.withLock { $0.new } == keys.count)
+    }
+
+    /// Two peers that have dialled each other at the same time close one connection as a duplicate.
+    @Test(arguments: [false, true]) func leaseSurvivesTheReplacementOfItsConnection(cancelsHolder: Bool) async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
+            let routing = peers[0].cluster.routing
+            let key = try #require((0..<1_000).first { routing.isOwned(caches[0].untyped.descriptor.key($0.keyBytes).hash) })
+            let loader = ManualLoader()
+            try await eventually("only one connection is left") { peers.allSatisfy { $0.cluster.directory.everyConnection.count == 1 } }
+            let holder = Task { try await caches[1].getOrLoad(key) { try await loader.load(key) } }
+            try await eventually("the remote caller loads") { loader.calls.count == 1 }
+            async let waiter = caches[0].getOrLoad(key) { try await loader.load(key) }
+
+            let first = try #require(peers[0].cluster.directory.connection(to: peers[1].cluster.me))
+            // The membership protocol dials again, because it believes that the connection has closed.
+            for cluster in peers.map(\.cluster) {
+                cluster.lifecycle.transport?.report(.closedByPeer(.duplicate), of: cluster.directory.all()[0].id)
+            }
+            try await eventually("a second connection is open") { peers.allSatisfy { $0.cluster.directory.everyConnection.count > 1 } }
+            first.close(.duplicate)
+            try await ClusterClock.sleep(for: .milliseconds(500))
+            #expect(first.closedGracefully)
+            #expect(loader.calls.count == 1)
+
+            loader.complete("waiter's", to: 1)
+            if cancelsHolder {
+                holder.cancel()
+                try await eventually("the waiter loads") { loader.calls.count == 2 }
+            } else {
+                loader.complete("holder's", to: 0)
+            }
+            #expect(try await waiter == (cancelsHolder ? "waiter's" : "holder's"))
+            _ = await holder.result
+        }
     }
 
     /// A read misses, and the key moves to a new owner before the load starts. The former owner must redirect the read. It must not report
