@@ -158,11 +158,9 @@ package final class Engine: Sendable {
         cluster.health.tick()
         callers.revokeLeasesOfSickCallers()
         coherence.tick()
-        PeriodicMessages.send(in: cluster) { messages in
-            writes.replication.tick(&messages)
-            replicator.reportRecentReads(&messages)
-            writes.journal.tick(&messages)
-        }
+        writes.replication.tick()
+        replicator.reportRecentReads()
+        writes.journal.tick()
         links.activateLinks()
         tagForwarder.tick()
         tickLocally()

@@ -61,11 +61,11 @@ package final class WriteJournal: Sendable {
     }
 
     /// Asks live owners how far they have replicated, and replays the writes of the others. Called every 100 ms.
-    func tick(_ messages: inout PeriodicMessages) {
+    func tick() {
         replayOrphanedWrites()
         let owners = state.withLock { $0.journal.owners(after: $0.lastPolled) }
         for owner in owners {
-            startPoll(of: owner, &messages)
+            startPoll(of: owner)
         }
     }
 
@@ -88,7 +88,7 @@ package final class WriteJournal: Sendable {
     }
 
     /// Asks an owner how far it has replicated, and removes the writes up to that point from the journal.
-    private func startPoll(of owner: PeerID, _ messages: inout PeriodicMessages) {
+    private func startPoll(of owner: PeerID) {
         let mayPoll = state.withLock { $0.beginPoll(of: owner) }
         guard mayPoll else { return }
         if owner == cluster.me {
@@ -99,7 +99,7 @@ package final class WriteJournal: Sendable {
         if cluster.isObserver, cluster.directory.connection(to: owner) == nil {
             cluster.lifecycle.transport?.connect(to: owner)
         }
-        replication.askForProgress(of: owner, &messages) { self.endPoll(of: owner, replicatedThrough: $0) }
+        replication.askForProgress(of: owner) { self.endPoll(of: owner, replicatedThrough: $0) }
     }
 
     /// This needs a task, because trimming a full journal would stall an event loop.

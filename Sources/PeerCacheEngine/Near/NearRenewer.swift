@@ -52,7 +52,7 @@ package final class NearRenewer: Sendable {
         let interval = renewalInterval()
         let renewal = leases.withLock { $0[owner]?.beginRenewal(now: now, interval: interval) }
         if let renewal {
-            send(renewal, to: owner)
+            send(renewal, to: owner, timing: .immediate)
         }
     }
 
@@ -72,13 +72,15 @@ package final class NearRenewer: Sendable {
                 return (member.id, renewal)
             }
         }
+        // A short `nearFor` leaves no time to spare.
+        let timing: WriteTiming = interval > ClusterClock.tickInterval ? .deferrable : .immediate
         for (owner, renewal) in due {
             if owner == routing.me {
                 // This peer's own lease only collects reads. It is never confirmed, because `extend` checks the ownership lease instead.
                 server.countReads(renewal.reads, of: owner)
                 finish(.failed, of: owner)
             } else {
-                send(renewal, to: owner)
+                send(renewal, to: owner, timing: timing)
             }
         }
     }
@@ -93,14 +95,14 @@ package final class NearRenewer: Sendable {
         return interval - min(interval, Self.halfTick)
     }
 
-    private func send(_ renewal: NearRenewal, to owner: PeerID) {
+    private func send(_ renewal: NearRenewal, to owner: PeerID, timing: WriteTiming) {
         guard let connection = cluster.directory.connection(to: owner) else {
             finish(.failed, of: owner)
             return
         }
         cluster.counters.add(.nearRenewals)
         let deadline = cluster.makeDeadline().time
-        connection.call(Message(.renewNear, body: renewal.bytes), until: deadline) { [weak self] response in
+        connection.call(Message(.renewNear, body: renewal.bytes), until: deadline, timing: timing) { [weak self] response in
             self?.received(response, from: owner)
         }
     }

@@ -30,7 +30,7 @@ package final class ReplicationTracker: Sendable {
         unfinished.end(in: buffer)
     }
 
-    /// Records a write that was sent to a replica but not acknowledged. The next ``tick(_:)`` checks whether the write arrived.
+    /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
     func sent(_ hash: UInt64, to replica: PeerID) {
         progress.withLock { progress in
             progress.willSend(progress.bufferIndex, slot: Slot(hash: hash), to: [replica])
@@ -51,7 +51,7 @@ package final class ReplicationTracker: Sendable {
     }
 
     /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
-    func tick(_ messages: inout PeriodicMessages) {
+    func tick() {
         // Set the flag before reading the round. Otherwise, the previous check could end the round just after it was read. The result of
         // this check would then be counted for the wrong round.
         let wasChecking = isChecking.exchange(true, ordering: .acquiringAndReleasing)
@@ -73,7 +73,7 @@ package final class ReplicationTracker: Sendable {
         }
         let uncheckedCount = Atomic(sentInRound.count)
         for (replica, _) in sentInRound {
-            askForProgress(of: replica, &messages) { [self] clock in
+            askForProgress(of: replica) { [self] clock in
                 recordCheck(of: replica, isAnswered: clock != nil)
                 let remainingCount = uncheckedCount.subtract(1, ordering: .acquiringAndReleasing).newValue
                 if remainingCount == 0 {
@@ -107,14 +107,21 @@ package final class ReplicationTracker: Sendable {
     /// Asks another peer how far its own writes have been replicated. A response also proves that the peer has applied all earlier messages
     /// from this peer.
     /// - Parameter completion: Receives `nil` if the peer does not respond. It may run on an event loop.
-    func askForProgress(of other: PeerID, _ messages: inout PeriodicMessages, completion: @escaping @Sendable (ClockReading?) -> Void) {
-        messages.add(for: other) { [cluster] in
-            _ = cluster.send(Message(.readClock), to: other, timeout: cluster.defaultTimeout, waiting: .untilTimeout) { response in
-                if case .clock(let clock, _) = response {
-                    completion(clock)
-                } else {
-                    completion(nil)
-                }
+    func askForProgress(of other: PeerID, completion: @escaping @Sendable (ClockReading?) -> Void) {
+        cluster.counters.add(.peerRequests)
+        guard let connection = cluster.directory.connection(to: other) else {
+            cluster.counters.add(.peerErrors)
+            completion(nil)
+            return
+        }
+        // The duration is not recorded, because it includes the time for which the request was deferred.
+        let deadline = ClusterClock.monotonicNow + cluster.defaultTimeout.timeSpan
+        connection.call(Message(.readClock), until: deadline, timing: .deferrable) { [cluster] response in
+            if case .clock(let clock, _) = response {
+                completion(clock)
+            } else {
+                cluster.counters.add(.peerErrors)
+                completion(nil)
             }
         }
     }

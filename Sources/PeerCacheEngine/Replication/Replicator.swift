@@ -377,7 +377,7 @@ package final class Replicator: Sendable {
     }
 
     /// Reports recently read keys to the replicas. A report that cannot be sent is dropped, because hot keys appear in the next report too.
-    func reportRecentReads(_ messages: inout PeriodicMessages) {
+    func reportRecentReads() {
         let routing = cluster.routing
         let caches = caches.byIndex
         let notices = recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.descriptor.options.copies ?? 1 })
@@ -385,7 +385,7 @@ package final class Replicator: Sendable {
             guard let cache = caches[notice.cache] else { continue }
             guard let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled else { continue }
             let body = notice.hashes.withUnsafeBytes { Array($0) }
-            messages.add(for: notice.replica) { connection.post(cache.descriptor.message(.reportReads, body: body)) }
+            connection.post(cache.descriptor.message(.reportReads, body: body), timing: .deferrable)
         }
     }
 }

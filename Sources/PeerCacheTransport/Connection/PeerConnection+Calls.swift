@@ -23,6 +23,7 @@ extension PeerConnection {
         var mustSend = false
         var policy = WaitPolicy.untilTimeout
         var ignoresRequestLimit = false
+        var timing = WriteTiming.immediate
     }
 
     /// Sends a request and waits for its response.
@@ -97,6 +98,7 @@ extension PeerConnection {
         waiting policy: WaitPolicy = .untilTimeout,
         ignoresRequestLimit: Bool = false,
         mustSend: Bool = false,
+        timing: WriteTiming = .immediate,
         completion: @escaping @Sendable (Response) -> Void,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
@@ -104,6 +106,7 @@ extension PeerConnection {
         options.policy = policy
         options.ignoresRequestLimit = ignoresRequestLimit
         options.mustSend = mustSend
+        options.timing = timing
         send(for: .callback(completion), options, encode)
     }
 
@@ -124,8 +127,9 @@ extension PeerConnection {
             if let refusal = register(call, options, in: &state, encode) {
                 return refusal
             }
-            if !sendDirectly(&state, now: options.sentAt) {
-                needsFlush = state.beginFlush()
+            let isSent = options.timing == .immediate && sendDirectly(&state, now: options.sentAt)
+            if !isSent {
+                needsFlush = state.beginFlush(options.timing)
             }
             return nil
         }
@@ -163,7 +167,9 @@ extension PeerConnection {
         }
         guard hasRoom(state) else { return .overloaded }
 
-        let id = state.table.insert(call, sentAt: options.sentAt, deadline: options.deadline, ignoresLimit: options.ignoresRequestLimit)
+        // The time that a request is deferred must not count against the peer.
+        let sentAt = options.timing == .deferrable ? options.sentAt + Self.busySweepInterval : options.sentAt
+        let id = state.table.insert(call, sentAt: sentAt, deadline: options.deadline, ignoresLimit: options.ignoresRequestLimit)
         guard let id else { return .overloaded }
 
         encode(id, &state.frames)

@@ -18,15 +18,6 @@ extension PeerConnection {
         channel.eventLoop.execute { self.flush() }
     }
 
-    /// Lets the messages that `send` queues share a write. It must not block, because other threads' messages wait for that write too.
-    package func withOneFlush(_ send: () -> Void) {
-        let needsFlush = state.withLock { $0.beginFlush() }
-        send()
-        if needsFlush {
-            scheduleFlush()
-        }
-    }
-
     /// The maximum number of requests in flight for direct writes. With more requests, batching on the event loop is cheaper.
     private static let directCallsMax = 2
     /// The maximum size of a direct write. It is small because the lock is held during the write.
@@ -36,7 +27,7 @@ extension PeerConnection {
 
     /// Whether the connection is quiet enough for direct writes. Calls that the latest read has answered count too.
     private func hasFewCalls(_ state: borrowing State) -> Bool {
-        max(state.table.count, state.responsesRead) <= Self.directCallsMax
+        max(state.table.count - state.deferredCount, state.responsesRead) <= Self.directCallsMax
     }
 
     /// Writes to the socket from the calling thread if few requests are in flight. This avoids waking the event loop. The caller must hold
@@ -140,7 +131,8 @@ extension PeerConnection {
     /// Removes and numbers the oldest frames. This reads the clock under the lock, so that the clock reading in a frame's header is never
     /// older than a stamp in that frame.
     private func takeBlock(_ state: inout State) -> NumberedFrames {
-        sealer.number(state.frames.takeBlock(reading: clock.reading()))
+        state.deferredCount = 0
+        return sealer.number(state.frames.takeBlock(reading: clock.reading()))
     }
 
     /// Writes a block to the socket, and returns the bytes that the socket has not accepted.

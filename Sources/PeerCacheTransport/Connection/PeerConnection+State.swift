@@ -20,6 +20,8 @@ extension PeerConnection {
         var chunksToAcknowledge = 0
         /// Whether a flush will follow without a sender scheduling one. This also holds during a read and while the channel is unwritable.
         var isFlushScheduled = false
+        /// The number of ``WriteTiming/deferrable`` messages that are waiting for the next write.
+        var deferredCount = 0
         /// The socket that senders use to bypass the event loop. `nil` if the connection is closed or file descriptors are scarce.
         var directSocket: DirectSocket?
         /// The number of responses in the most recent read.
@@ -47,6 +49,8 @@ extension PeerConnection {
         /// When the event loop last checked for timeouts.
         var lastSweptAt = ClusterClock.monotonicNow
 
+        /// Whether the last sweep has chosen the short interval until the next one.
+        var isBusy = false
         /// The number of received gossip messages that have not been handled yet. `gossipQueuedPeak` is its highest value so far.
         var gossipQueued = 0
         var gossipQueuedPeak = 0
@@ -63,8 +67,12 @@ extension PeerConnection {
         }
 
         /// Marks a flush as scheduled. If this returns `true`, the caller must call `scheduleFlush()` after it has released the lock.
-        mutating func beginFlush() -> Bool {
+        mutating func beginFlush(_ timing: WriteTiming = .immediate) -> Bool {
             if isFlushScheduled {
+                return false
+            }
+            if timing == .deferrable, isBusy {
+                deferredCount += 1
                 return false
             }
             isFlushScheduled = true

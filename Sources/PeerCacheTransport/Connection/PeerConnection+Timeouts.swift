@@ -6,7 +6,7 @@ internal import DequeModule
 extension PeerConnection {
     static let idleSweepInterval = ClusterClock.tickInterval
     /// Sweeps are more frequent while calls with a fallback are being made, so that these give up on a sick peer sooner.
-    private static let busySweepInterval = TimeSpan.milliseconds(25)
+    static let busySweepInterval = TimeSpan.milliseconds(25)
     private static let busyPeriod = TimeSpan.seconds(1)
     /// A request that has waited this long causes a probe.
     private static let waitBeforeProbe = TimeSpan.milliseconds(5)
@@ -32,7 +32,7 @@ extension PeerConnection {
     }
 
     var sweepInterval: TimeSpan {
-        let isBusy = state.withLock { $0.lastSweptAt - $0.lastFallbackCallAt < Self.busyPeriod }
+        let isBusy = state.withLock { $0.isBusy }
         return isBusy ? Self.busySweepInterval : Self.idleSweepInterval
     }
 
@@ -44,14 +44,16 @@ extension PeerConnection {
         var expiredCalls: [PendingCall] = []
         var expiredReservations: [PendingReservation] = []
         var isStuck = false
-        var hasQueuedProbe = false
+        var needsFlush = false
         state.withLock { state in
             state.lastSweptAt = now
+            state.isBusy = now - state.lastFallbackCallAt < Self.busyPeriod
             state.detector.check(now: now, lateness: lateness, own: ownDelays)
             expiredCalls = cancelExpiredCalls(&state, now: now)
             isStuck = hasExceededWriteTimeout(state, now: now)
             expiredReservations = state.budget.removeExpired(now: now, abandonedBytesMax: limits.largeBytesMax)
-            hasQueuedProbe = queueProbeIfNeeded(&state, now: now)
+            let hasQueuedProbe = queueProbeIfNeeded(&state, now: now)
+            needsFlush = hasQueuedProbe || !expiredCalls.isEmpty || state.deferredCount > 0
         }
 
         for reservation in expiredReservations {
@@ -66,7 +68,7 @@ extension PeerConnection {
 
         if isStuck {
             closeAsTimedOut()
-        } else if !expiredCalls.isEmpty || hasQueuedProbe {
+        } else if needsFlush {
             flush()
         }
         advanceClose()

@@ -63,7 +63,8 @@ package final class PeerConnection: Sendable {
     /// Sends a message that has no response. If the message is a request, `encode` must use the ID that it receives. Returns `false` and
     /// sends nothing if the queue is full, there is no memory for the large value, or the connection is closing.
     @discardableResult
-    package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
+    package func post(large: ByteBuffer? = nil, timing: WriteTiming = .immediate, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool
+    {
         var needsFlush = false
         let isQueued = state.withLock { state in
             // The peer reads nothing after a goodbye.
@@ -78,7 +79,7 @@ package final class PeerConnection: Sendable {
                 state.enqueue(large, id: id, isResponse: false)
             }
             encode(id, &state.frames)
-            needsFlush = state.beginFlush()
+            needsFlush = state.beginFlush(timing)
             return true
         }
         if needsFlush {

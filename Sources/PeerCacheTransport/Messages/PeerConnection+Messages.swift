@@ -5,8 +5,8 @@ package import PeerCacheProtocol
 extension PeerConnection {
     /// Sends a request without waiting for a response. Returns false if the queue is full.
     @discardableResult
-    package func post(_ message: Message) -> Bool {
-        post(large: message.content?.large) { id, frames in message.encode(id: id, timeout: nil, into: &frames) }
+    package func post(_ message: Message, timing: WriteTiming = .immediate) -> Bool {
+        post(large: message.content?.large, timing: timing) { id, frames in message.encode(id: id, timeout: nil, into: &frames) }
     }
 
     /// Sends a small request without starting a task. `completion` may run on any thread.
@@ -15,14 +15,20 @@ extension PeerConnection {
         until deadline: MonotonicTime,
         waiting policy: WaitPolicy = .untilTimeout,
         ignoresRequestLimit: Bool = false,
+        timing: WriteTiming = .immediate,
         completion: @escaping @Sendable (Response) -> Void
     ) {
         let now = ClusterClock.monotonicNow
         // The wire takes a timeout of zero to mean that there is none, so send at least one millisecond.
         let timeout = max(.milliseconds(1), (deadline - now).roundedDownToMilliseconds)
-        call(now: now, deadline: deadline, waiting: policy, ignoresRequestLimit: ignoresRequestLimit, completion: completion) {
-            id,
-            frames in
+        call(
+            now: now,
+            deadline: deadline,
+            waiting: policy,
+            ignoresRequestLimit: ignoresRequestLimit,
+            timing: timing,
+            completion: completion
+        ) { id, frames in
             message.encode(id: id, timeout: timeout, into: &frames)
         }
     }

@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .replicate else { return false }
                 stamp.withLock { $0 = request.stamp }
-                PeriodicMessages.send(in: peer.cluster) { peer.engine.writes.replication.tick(&$0) }
+                peer.engine.writes.replication.tick()
                 connection.respond(WireResponse(id: request.id, status: .ok))
                 return true
             }
