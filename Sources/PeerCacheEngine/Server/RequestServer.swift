@@ -83,7 +83,9 @@ final class RequestServer: MessageHandler {
         case .slotReport, .pull, .compare:
             replicator.serve(message, callers)
         case .readClock:
-            reply.send(.clock(replicatedThrough: replication.replicatedThrough, poolDelay: cluster.health.process.probePool()))
+            // Measuring the pool wakes a thread, and only a probe uses the result.
+            let poolDelay = message.isProbe ? cluster.health.process.probePool() : .zero
+            reply.send(.clock(replicatedThrough: replication.replicatedThrough, poolDelay: poolDelay))
         case .renewLease:
             let routing = cluster.routing
             let isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))

@@ -4,6 +4,9 @@ internal import NIOCore
 internal import PeerCacheCore
 
 extension PeerConnection {
+    /// Marks the ID of a request that is not in its sender's request table.
+    static let untrackedBit: UInt64 = 1 << 63
+
     /// The mutable state of a connection, which senders and the event loop share under one lock.
     struct State {
         var gossip = GossipQueue()
@@ -79,11 +82,10 @@ extension PeerConnection {
             return true
         }
 
-        /// Returns an ID for a request that is not in the request table. The highest bit distinguishes it from the table's IDs.
+        /// Returns an ID for a request that is not in the request table.
         mutating func makeUntrackedRequestID() -> UInt64 {
-            let untrackedBit: UInt64 = 1 << 63
             lastTransferID &+= 1
-            return untrackedBit | lastTransferID
+            return PeerConnection.untrackedBit | lastTransferID
         }
     }
 

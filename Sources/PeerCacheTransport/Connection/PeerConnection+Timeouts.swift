@@ -52,7 +52,7 @@ extension PeerConnection {
             expiredCalls = cancelExpiredCalls(&state, now: now)
             isStuck = hasExceededWriteTimeout(state, now: now)
             expiredReservations = state.budget.removeExpired(now: now, abandonedBytesMax: limits.largeBytesMax)
-            let hasQueuedProbe = queueProbeIfNeeded(&state, now: now)
+            let hasQueuedProbe = queueProbeIfNeeded(&state, now: now, own: ownDelays)
             needsFlush = hasQueuedProbe || !expiredCalls.isEmpty || state.deferredCount > 0
         }
 
@@ -106,9 +106,11 @@ extension PeerConnection {
     }
 
     /// Probes the peer with a cheap `readClock` request. Gossip cannot do that, because most connections of a large cluster rarely carry it.
-    private func queueProbeIfNeeded(_ state: inout State, now: MonotonicTime) -> Bool {
+    private func queueProbeIfNeeded(_ state: inout State, now: MonotonicTime, own: ProcessDelays) -> Bool {
         let isWanted = state.isProbeRequested || now < state.watchedUntil
-        let isWaiting = isWanted || state.table.hasRequest(sentBefore: now - Self.waitBeforeProbe)
+        // On a saturated machine, many requests wait as long as this process's timers do, and probing for them would add to the load.
+        let usualWait = min(max(Self.waitBeforeProbe, own.timers), Self.busySweepInterval)
+        let isWaiting = isWanted || state.table.hasRequest(sentBefore: now - usualWait)
         guard state.detector.beginProbe(isWaiting: isWaiting, now: now) else { return false }
         var probe = WireRequest(kind: .readClock, cache: .empty)
         probe.id = state.makeUntrackedRequestID()
@@ -126,4 +128,9 @@ extension PeerConnection {
             state.detector.endProbe(poolDelay: response.poolDelay, own: ownDelays)
         }
     }
+}
+
+extension IncomingMessage {
+    /// Whether a `readClock` request is a probe of this peer's health.
+    package var isProbe: Bool { reply.id & PeerConnection.untrackedBit != 0 }
 }
