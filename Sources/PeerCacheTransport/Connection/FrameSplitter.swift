@@ -34,6 +34,10 @@ package struct FrameSplitter {
         guard buffer.readableBytes - WireLimits.frameLengthBytes >= Int(length) else { return nil }
         buffer.moveReaderIndex(forwardBy: WireLimits.frameLengthBytes)
         guard let frame = buffer.readSlice(length: Int(length)) else { return nil }
+        if buffer.readableBytes == 0 {
+            // Release the storage, so that the channel can read into it again.
+            buffer = ByteBuffer()
+        }
         return try opener?.open(frame) ?? frame
     }
 

@@ -141,7 +141,12 @@ extension PeerConnection {
         socket.write(&block)
         traffic.add(sent: count - block.readableBytes)
         guard block.readableBytes == 0 else { return block }
-        state.withLock { $0.mayHaveBufferedBytes = false }
+        state.withLock { state in
+            state.mayHaveBufferedBytes = false
+            if block.capacity <= Self.directBytesMax {
+                state.frames.reuse(copy block)
+            }
+        }
         return nil
     }
 

@@ -69,6 +69,12 @@ extension PeerConnection {
             return frames.isEmpty && gossip.isEmpty && budget.isEmpty
         }
 
+        /// Whether the socket has accepted all output, so that a flush would have nothing to do.
+        var isFlushed: Bool {
+            guard !mayHaveBufferedBytes, partialWrite == nil, stalledSince == nil else { return false }
+            return frames.isEmpty && gossip.isEmpty && largeValues.isEmpty && chunksToAcknowledge == 0
+        }
+
         /// Marks a flush as scheduled. If this returns `true`, the caller must call `scheduleFlush()` after it has released the lock.
         mutating func beginFlush(_ timing: WriteTiming = .immediate) -> Bool {
             if isFlushScheduled {

@@ -175,8 +175,14 @@ package final class PeerConnection: Sendable {
 
     /// Must be called on the event loop.
     func readEnded() {
-        state.withLock { $0.isReading = false }
-        flush()
+        let needsFlush = state.withLock { state in
+            state.isReading = false
+            state.isFlushScheduled = !state.isFlushed
+            return state.isFlushScheduled
+        }
+        if needsFlush {
+            flush()
+        }
     }
 
     /// Acknowledges a received chunk with the next write. Must be called on the event loop.

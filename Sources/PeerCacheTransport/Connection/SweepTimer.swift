@@ -5,9 +5,17 @@ internal import PeerCacheCore
 ///
 /// It must be used only on its event loop.
 final class SweepTimer {
+    private struct Callback: NIOScheduledCallbackHandler, Sendable {
+        let timer: NIOLoopBound<SweepTimer>
+
+        func handleScheduledCallback(eventLoop: some EventLoop) {
+            timer.value.fire()
+        }
+    }
+
     private let loop: any EventLoop
     private var handlers: [PeerChannelHandler] = []
-    private var timer: Scheduled<Void>?
+    private var timer: NIOScheduledCallback?
     private var deadline = NIODeadline.distantFuture
 
     init(loop: any EventLoop) {
@@ -31,8 +39,9 @@ final class SweepTimer {
         guard limit < deadline else { return }
         timer?.cancel()
         deadline = limit
-        let bound = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleTask(deadline: limit) { bound.value.fire() }
+        let callback = Callback(timer: NIOLoopBound(self, eventLoop: loop))
+        // This fails only if the event loop has shut down, which closes its connections.
+        timer = try? loop.scheduleCallback(at: limit, handler: callback)
     }
 
     private func fire() {
