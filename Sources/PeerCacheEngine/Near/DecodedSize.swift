@@ -1,8 +1,8 @@
 /// Estimates how much memory a cache's decoded values take, so that the near cache can stay within its budget.
 ///
 /// The near cache knows only a value's encoded size, without compression. The decoded value is often about twice as large, and the budget
-/// allows for that. But an array of small numbers can grow much more. This class therefore measures one value per tick by reflection, and
-/// applies the average ratio to the others.
+/// allows for that. But an array of small numbers can grow much more. This class therefore measures at most one value per tick by
+/// reflection, and applies the average ratio to the others.
 package final class DecodedSize: Sendable {
     /// The ratio of decoded to encoded size that is not charged.
     private static let allowedRatio = 2.0
@@ -17,7 +17,13 @@ package final class DecodedSize: Sendable {
     /// Strings of up to this many bytes are stored inline.
     private static let inlineStringBytesMax = 15
 
+    /// After a sample that the factor already covers, this many encoded bytes pass without one, because reflection is slow.
+    private static let trustedBytes = 64 << 10
+    /// A sample counts as covered if it exceeds the estimate by no more than this factor.
+    private static let tolerance = 1.1
+
     private let isSampleDue = Atomic(true)
+    private let bytesUntilSample = Atomic(0)
     /// The decaying sums of the sampled values' sizes.
     private let sums = Lock((encoded: 0.0, decoded: 0.0))
     /// The bit pattern of the factor by which encoded sizes are multiplied.
@@ -25,15 +31,20 @@ package final class DecodedSize: Sendable {
 
     /// Returns the number of bytes to charge for a value.
     package func charge<Value>(for value: Value, encodedBytes: Int) -> Int {
-        // Load before exchanging, so that most calls do not write to the shared flag.
-        if isSampleDue.load(ordering: .relaxed) {
-            let wasDue = isSampleDue.exchange(false, ordering: .relaxed)
-            if wasDue {
-                sample(value, encodedBytes: encodedBytes)
-            }
+        if beginSample(encodedBytes: encodedBytes) {
+            sample(value, encodedBytes: encodedBytes)
         }
         let currentFactor = Double(bitPattern: factor.load(ordering: .relaxed))
         return Int(Double(encodedBytes) * currentFactor)
+    }
+
+    /// Returns whether the caller must measure its value.
+    private func beginSample(encodedBytes: Int) -> Bool {
+        // Load first, so that most calls of a burst do not write to shared memory.
+        guard isSampleDue.load(ordering: .relaxed) else { return false }
+        let remainingBytes = bytesUntilSample.subtract(encodedBytes + NearStore.overheadBytes, ordering: .relaxed).newValue
+        guard remainingBytes <= 0 else { return false }
+        return isSampleDue.exchange(false, ordering: .relaxed)
     }
 
     /// Measures a value, and updates the factor.
@@ -46,6 +57,10 @@ package final class DecodedSize: Sendable {
             let ratio = sums.decoded / sums.encoded
             let newFactor = min(max(1, ratio / Self.allowedRatio), Self.factorMax)
             factor.store(newFactor.bitPattern, ordering: .relaxed)
+
+            let coveredBytes = Double(encodedBytes) * newFactor * Self.allowedRatio
+            let isCovered = decodedBytes <= coveredBytes * Self.tolerance
+            bytesUntilSample.store(isCovered ? Self.trustedBytes : 0, ordering: .relaxed)
         }
     }
 

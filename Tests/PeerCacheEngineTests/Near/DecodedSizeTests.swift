@@ -45,6 +45,21 @@ import Testing
         #expect(heapBytes(Object()) < 100)
     }
 
+    @Test func samplingPausesWhileTheEstimateHoldsAndResumesWhenValuesGrow() {
+        let size = DecodedSize()
+        let encodedBytes = 4_000
+        func charge(numbers count: Int) -> Int {
+            size.tick()
+            return size.charge(for: Array(repeating: 1, count: count), encodedBytes: encodedBytes)
+        }
+        #expect(charge(numbers: 500) == encodedBytes)
+
+        let charges = (0..<20).map { _ in charge(numbers: 10_000) }
+        #expect(charges[14] == encodedBytes)
+        #expect(charges[15] > encodedBytes, "64 KiB have passed")
+        #expect(charges[16] > charges[15], "the estimate was still too low")
+    }
+
     /// Each number takes two bytes as JSON, and eight bytes in memory.
     @Test func nearCacheHoldsAtMostTwiceItsBudgetOfDecodedValues() async throws {
         try await withCluster(of: 1) { peers in
