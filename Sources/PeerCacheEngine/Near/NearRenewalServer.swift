@@ -51,8 +51,17 @@ struct NearRenewalServer: Sendable {
         let routing = cluster.routing
         for cacheReads in reads {
             guard let cache = cacheReads.cache.withUnsafeBytes({ caches[$0] }) else { continue }
+            var hashes: [UInt64] = []
+            hashes.reserveCapacity(cacheReads.clocks.count)
+            cacheReads.forEach { key, _ in hashes.append(cache.descriptor.secret.hash(key)) }
+
+            var index = 0
             cacheReads.forEach { key, clock in
-                let key = KeyView(bytes: key, hash: cache.descriptor.secret.hash(key))
+                if index.isMultiple(of: ByteStore.prefetchBatchSize) {
+                    cache.entries.store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize))
+                }
+                let key = KeyView(bytes: key, hash: hashes[index])
+                index += 1
                 if cache.descriptor.renewsNearEntries, cache.owner.touch(key, routing)?.clock == clock {
                     coherence.keepTracking(key.hash)
                 } else {

@@ -15,7 +15,7 @@ package final class NearRenewer: Sendable {
     private let coherence: NearCoherence
     private let replicator: Replicator
     private let server: NearRenewalServer
-    private let leases = Lock<[PeerID: NearLease]>([:])
+    private let leases = Lock(SortedMap<PeerID, NearLease>())
 
     init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, replicator: Replicator, server: NearRenewalServer) {
         self.cluster = cluster
@@ -33,9 +33,12 @@ package final class NearRenewer: Sendable {
         var needsConfirmation = false
         let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
             needsConfirmation = owner != routing.me
-            let confirmedAt = leases.withLock { leases in
-                leases[owner, default: NearLease()].recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
-                return leases[owner]?.confirmedAt ?? .zero
+            var confirmedAt = MonotonicTime.zero
+            leases.withLock { leases in
+                leases.change(owner, default: NearLease()) { lease in
+                    lease.recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
+                    confirmedAt = lease.confirmedAt ?? .zero
+                }
             }
             // An owner invalidates its own entries directly, so it needs no confirmation as long as it is certain to be the owner.
             let isOwner = owner == routing.me && replicator.acceptsWrites(key.hash)
