@@ -16,9 +16,17 @@ package final class WriteJournal: Sendable {
             lastPolled = owner
             return true
         }
+
+        mutating func endPoll(of owner: PeerID, replicatedThrough clock: ClockReading?) {
+            if let clock {
+                journal.removeReplicated(through: clock, by: owner)
+            }
+            polling.remove(owner)
+        }
     }
 
     private static let concurrentPollsMax = 8
+    private static let inlineTrimCountMax = 256
     /// The journal's memory limit, unless the peer is configured with a lower one.
     private static let defaultBytesMax = 4 * 1024 * 1024
 
@@ -102,18 +110,20 @@ package final class WriteJournal: Sendable {
         replication.askForProgress(of: owner) { self.endPoll(of: owner, replicatedThrough: $0) }
     }
 
-    /// This needs a task, because trimming a full journal would stall an event loop.
+    /// Trims a long journal in a task, because that would stall an event loop.
     private func endPoll(of owner: PeerID, replicatedThrough clock: ClockReading?) {
+        let hasEnded = state.withLockIfAvailable { state in
+            guard state.journal.count <= Self.inlineTrimCountMax else { return false }
+            state.endPoll(of: owner, replicatedThrough: clock)
+            return true
+        }
+        guard hasEnded != true else { return }
+
         let task = cluster.tasks.start { [self] in
-            state.withLock { state in
-                if let clock {
-                    state.journal.removeReplicated(through: clock, by: owner)
-                }
-                state.polling.remove(owner)
-            }
+            state.withLock { $0.endPoll(of: owner, replicatedThrough: clock) }
         }
         if task == nil {
-            state.withLock { _ = $0.polling.remove(owner) }
+            state.withLock { $0.endPoll(of: owner, replicatedThrough: nil) }
         }
     }
 }
