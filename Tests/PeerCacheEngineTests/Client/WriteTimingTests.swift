@@ -1,0 +1,55 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTestTraits
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+@testable import PeerCacheTransport
+
+/// Tests when a deferrable request leaves its connection. All times are simulated.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct WriteTimingTests {
+    enum Traffic {
+        case idle
+        case busyButSilent
+        case anotherMessage
+        case closing
+    }
+
+    @Test(arguments: [(Traffic.idle, 0..<2), (.busyButSilent, 18..<22), (.anotherMessage, 5..<7), (.closing, 0..<22)])
+    func deferrableRequestWaitsOnlyForTheNextWriteOrSweep(traffic: Traffic, milliseconds: Range<Int>) async throws {
+        try await withCluster(of: 2) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self).untyped.descriptor
+            try await ClusterClock.sleep(for: .seconds(3))
+            let connection = try #require(peers[0].cluster.directory.all().first)
+
+            // Gossip can take a request along, so only the slowest of several shows the wait.
+            var longest = TimeSpan.zero
+            for _ in 0..<(traffic == .closing ? 1 : 3) {
+                if traffic != .idle {
+                    connection.state.withLock { $0.lastFallbackCallAt = ClusterClock.monotonicNow }
+                }
+                try await ClusterClock.sleep(for: ClusterClock.untilNextTick + .milliseconds(30))
+                async let duration = roundTrip(on: connection)
+                try await ClusterClock.sleep(for: .milliseconds(5))
+                if traffic == .anotherMessage {
+                    connection.post(cache.message(.reportReads))
+                } else if traffic == .closing {
+                    connection.close(.duplicate)
+                }
+                longest = max(longest, await duration)
+            }
+            #expect(milliseconds.contains(Int(longest / TimeSpan.milliseconds(1))))
+        }
+    }
+
+    private func roundTrip(on connection: PeerConnection) async -> TimeSpan {
+        let start = ClusterClock.monotonicNow
+        let response = await withCheckedContinuation { continuation in
+            connection.call(Message(.readClock), until: start + .seconds(1), timing: .deferrable) { continuation.resume(returning: $0) }
+        }
+        #expect(response.status == .ok)
+        return ClusterClock.monotonicNow - start
+    }
+}
