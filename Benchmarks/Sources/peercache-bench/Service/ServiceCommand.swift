@@ -29,7 +29,7 @@ struct ServiceCommand: ParsableCommand {
             """
     )
 
-    private enum Phase: String {
+    private enum Phase: String, CaseIterable {
         case full
         case paced
         case read
@@ -60,12 +60,19 @@ struct ServiceCommand: ParsableCommand {
     @Option(help: "Requests per second in the paced phase.") var rate = 1_000.0
 
     func validate() throws {
-        guard rounds >= 1, seconds > 0, instances >= 1, users >= instances, products >= 1, rate >= 1 else {
-            throw ValidationError(
-                "--rounds, --seconds, --instances, --products and --rate must be positive, and --users at least --instances"
-            )
+        let minimums: KeyValuePairs = [
+            "--rounds must be at least 1": rounds >= 1,
+            "--seconds must be positive": seconds > 0,
+            "--instances must be at least 1": instances >= 1,
+            "--users must be at least --instances": users >= instances,
+            "--products must be at least 1": products >= 1,
+            "--rate must be at least 1": rate >= 1,
+            "--warmup must not be negative": (warmup ?? 0) >= 0,
+            "--pause must not be negative": pause >= 0,
+        ]
+        for (rule, isMet) in minimums where !isMet {
+            throw ValidationError(rule)
         }
-        guard (warmup ?? 0) >= 0, pause >= 0 else { throw ValidationError("--warmup and --pause must not be negative") }
         guard try memoryMegabytes() >= Self.memoryMegabytesMin else {
             throw ValidationError("--large would leave a peer less than \(Self.memoryMegabytesMin) MiB; use more --products")
         }
@@ -76,11 +83,11 @@ struct ServiceCommand: ParsableCommand {
     private var name: String { large ? "service.large" : "service" }
 
     private func chosenSystems() throws -> [ShopSystem] {
-        try list(systems, "--systems", ShopSystem.init(rawValue:))
+        try choices(systems, "--systems")
     }
 
     private func chosenPhases() throws -> [Phase] {
-        try list(phases, "--phases", Phase.init(rawValue:))
+        try choices(phases, "--phases")
     }
 
     private func memoryMegabytes() throws -> Int {

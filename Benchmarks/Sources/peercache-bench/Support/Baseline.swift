@@ -68,3 +68,14 @@ func list<Element>(_ text: String, _ option: String, _ element: (String) -> Elem
         return element
     }
 }
+
+/// Parses an option's comma-separated list of an enum's cases. The error for an unknown one lists them all.
+func choices<Choice: CaseIterable & RawRepresentable<String>>(_ text: String, _ option: String) throws -> [Choice] {
+    try text.split(separator: ",", omittingEmptySubsequences: false).map { name in
+        guard let choice = Choice(rawValue: String(name)) else {
+            let names = Choice.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ValidationError("\(option): \"\(name)\" is not one of \(names)")
+        }
+        return choice
+    }
+}
