@@ -63,7 +63,7 @@ extension Question {
             stores and the Redis server still hold all of them.
             """,
         chart: "large",
-        rows: shopRows("Full load", "service.large.full", in: "large")
+        rows: shopRows("Large data", "service.large.full", in: "large")
     )
 
     private static func shopRows(_ title: String, _ phase: String, in comparison: String) -> [Row] {
@@ -135,7 +135,7 @@ extension Question {
             Row("2 peers, 1 caller on the peer's event loop", "rpc.get.1.eventLoop.throughput", against: ["redis", "floor"]),
             Row("3 peers that also call, 50 callers", "three.get.50.embedded.throughput", against: redis),
             Row("Strict cache, 50 callers", "rpc.get.50.global.throughput", in: "strict", against: redis),
-            Row("With encryption, 50 callers", "encryption.get.50.100.throughput", against: ["without encryption"]),
+            Row("Encrypted reads, 50 callers", "encryption.get.50.100.throughput", against: ["without encryption"]),
         ]
     )
 
@@ -219,7 +219,10 @@ extension Question {
 
     private static let hitRatio = Question(
         title: "Which eviction policy gets more hits?",
-        method: "The policies replay recorded traces at several cache sizes.",
+        method: """
+            The policies replay recorded traces at several cache sizes. "Best of three" takes the highest of LRU, S3-FIFO and a reference \
+            W-TinyLFU for each trace and size.
+            """,
         rows: [
             Row("Mean hit ratio of `.tinyLFU`", "hit-ratio.mean.tinyLFU", against: ["best"]),
             Row("Mean hit ratio of `.lru`", "hit-ratio.mean.lru", against: ["best"]),

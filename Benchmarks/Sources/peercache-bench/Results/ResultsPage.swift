@@ -45,7 +45,8 @@ struct ResultsPage {
 
             `Benchmarks/run` generates this page. Most results are medians of several rounds. In each round, PeerCache's result is \
             divided by the other system's. The last column shows the median and the range of those ratios, so it can differ from the \
-            ratio of the two medians. [README.md](README.md) describes the method, and [results.json](results.json) has all \
+            ratio of the two medians. Rounds in which the other system measured zero have no ratio. \
+            [README.md](README.md) describes the method, and [results.json](results.json) has all \
             measurements and the commands that produced them.
 
 
