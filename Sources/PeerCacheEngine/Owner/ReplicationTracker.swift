@@ -117,10 +117,12 @@ package final class ReplicationTracker: Sendable {
         // The duration is not recorded, because it includes the time for which the request was deferred.
         let deadline = ClusterClock.monotonicNow + cluster.defaultTimeout.timeSpan
         connection.call(Message(.readClock), until: deadline, timing: .deferrable) { [cluster] response in
+            if case .unanswered = response {
+                cluster.counters.add(.peerErrors)
+            }
             if case .clock(let clock, _) = response {
                 completion(clock)
             } else {
-                cluster.counters.add(.peerErrors)
                 completion(nil)
             }
         }

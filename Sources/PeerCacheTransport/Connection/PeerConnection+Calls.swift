@@ -106,7 +106,7 @@ extension PeerConnection {
         options.policy = policy
         options.ignoresRequestLimit = ignoresRequestLimit
         options.mustSend = mustSend
-        options.timing = timing
+        options.timing = deadline - now >= WriteTiming.deferrableTimeoutMin ? timing : .immediate
         send(for: .callback(completion), options, encode)
     }
 

@@ -80,7 +80,7 @@ extension PeerConnection {
             if isFlushScheduled {
                 return false
             }
-            if timing == .deferrable, isBusy {
+            if timing == .deferrable, isBusy, frames.byteCount <= WriteTiming.deferredBytesMax {
                 deferredCount += 1
                 return false
             }

@@ -15,9 +15,14 @@ import Testing
         case busyButSilent
         case anotherMessage
         case closing
+        case shortTimeout
+        case largeBody
     }
 
-    @Test(arguments: [(Traffic.idle, 0..<2), (.busyButSilent, 18..<22), (.anotherMessage, 5..<7), (.closing, 0..<22)])
+    @Test(arguments: [
+        (Traffic.idle, 0..<2), (.busyButSilent, 18..<22), (.anotherMessage, 5..<7), (.closing, 0..<22), (.shortTimeout, 0..<2),
+        (.largeBody, 0..<2),
+    ])
     func deferrableRequestWaitsOnlyForTheNextWriteOrSweep(traffic: Traffic, milliseconds: Range<Int>) async throws {
         try await withCluster(of: 2) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self).untyped.descriptor
@@ -31,7 +36,7 @@ import Testing
                     connection.state.withLock { $0.lastFallbackCallAt = ClusterClock.monotonicNow }
                 }
                 try await ClusterClock.sleep(for: ClusterClock.untilNextTick + .milliseconds(30))
-                async let duration = roundTrip(on: connection)
+                async let duration = roundTrip(on: connection, traffic)
                 try await ClusterClock.sleep(for: .milliseconds(5))
                 if traffic == .anotherMessage {
                     connection.post(cache.message(.reportReads))
@@ -44,10 +49,12 @@ import Testing
         }
     }
 
-    private func roundTrip(on connection: PeerConnection) async -> TimeSpan {
+    private func roundTrip(on connection: PeerConnection, _ traffic: Traffic) async -> TimeSpan {
+        let timeout = TimeSpan.milliseconds(traffic == .shortTimeout ? 10 : 1_000)
+        let message = Message(.readClock, body: Array(repeating: 0, count: traffic == .largeBody ? 9_000 : 0))
         let start = ClusterClock.monotonicNow
         let response = await withCheckedContinuation { continuation in
-            connection.call(Message(.readClock), until: start + .seconds(1), timing: .deferrable) { continuation.resume(returning: $0) }
+            connection.call(message, until: start + timeout, timing: .deferrable) { continuation.resume(returning: $0) }
         }
         #expect(response.status == .ok)
         return ClusterClock.monotonicNow - start
