@@ -156,6 +156,7 @@ package final class Engine: Sendable {
     /// Does the periodic work. Call it every 100 ms.
     package func tick() {
         cluster.health.tick()
+        callers.releaseClosedDuplicates()
         callers.revokeLeasesOfSickCallers()
         coherence.tick()
         writes.replication.tick()

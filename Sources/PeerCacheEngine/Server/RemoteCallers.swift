@@ -45,6 +45,8 @@ package final class RemoteCallers: Sendable {
         /// waits for a load. Cancelling the request releases all of its tickets.
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
+        /// When the connection closed, if it was a duplicate whose leases are waiting for its replacement.
+        var closedAt: MonotonicTime?
 
         mutating func addTask(_ kind: TaskKind) -> Bool {
             switch kind {
@@ -154,9 +156,29 @@ package final class RemoteCallers: Sendable {
         }
     }
 
-    /// Releases all loads and leases of a connection. If it was only a duplicate, its leases move to the connection that remains.
+    /// Releases all loads and leases of a connection. A duplicate keeps its leases for a tick, because its replacement may not be open yet.
     package func closed(_ connection: PeerConnection) {
-        let replacement = connection.closedGracefully ? cluster.directory.connection(to: connection.peer) : nil
+        let callerID = ObjectIdentifier(connection)
+        let hasLeases = callers.withLock { $0[callerID]?.leases.isEmpty == false }
+        if hasLeases, connection.closedGracefully {
+            callers.withLock { $0[callerID]?.closedAt = ClusterClock.monotonicNow }
+        } else {
+            release(connection, movingLeasesTo: nil)
+        }
+    }
+
+    /// Moves the leases of closed duplicates to their holders' remaining connections. Called every 100 ms.
+    func releaseClosedDuplicates() {
+        let limit = ClusterClock.monotonicNow - ClusterClock.tickInterval
+        let duplicates = callers.withLock { callers in
+            callers.values.filter { ($0.closedAt ?? .distantFuture) <= limit }.map(\.connection)
+        }
+        for connection in duplicates.sorted(by: { $0.id < $1.id }) {
+            release(connection, movingLeasesTo: cluster.directory.connection(to: connection.peer))
+        }
+    }
+
+    private func release(_ connection: PeerConnection, movingLeasesTo replacement: PeerConnection?) {
         let caller = callers.withLock { callers -> Caller? in
             guard var caller = callers.removeValue(forKey: ObjectIdentifier(connection)) else { return nil }
             if let replacement {

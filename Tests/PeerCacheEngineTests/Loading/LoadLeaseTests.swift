@@ -91,7 +91,8 @@ import PeerCacheTestTraits
     }
 
     /// Two peers that have dialled each other at the same time close one connection as a duplicate.
-    @Test(arguments: [false, true]) func leaseSurvivesTheReplacementOfItsConnection(cancelsHolder: Bool) async throws {
+    @Test(arguments: [false, true], [false, true])
+    func leaseSurvivesTheReplacementOfItsConnection(opensReplacementFirst: Bool, cancelsHolder: Bool) async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             let routing = peers[0].cluster.routing
@@ -103,12 +104,18 @@ import PeerCacheTestTraits
             async let waiter = caches[0].getOrLoad(key) { try await loader.load(key) }
 
             let first = try #require(peers[0].cluster.directory.connection(to: peers[1].cluster.me))
-            // The membership protocol dials again, because it believes that the connection has closed.
-            for cluster in peers.map(\.cluster) {
-                cluster.lifecycle.transport?.report(.closedByPeer(.duplicate), of: cluster.directory.all()[0].id)
+            if opensReplacementFirst {
+                // The membership protocol dials again, because it believes that the connection has closed.
+                for cluster in peers.map(\.cluster) {
+                    cluster.lifecycle.transport?.report(.closedByPeer(.duplicate), of: cluster.directory.all()[0].id)
+                }
+                try await eventually("a second connection is open") { peers.allSatisfy { $0.cluster.directory.everyConnection.count > 1 } }
             }
-            try await eventually("a second connection is open") { peers.allSatisfy { $0.cluster.directory.everyConnection.count > 1 } }
             first.close(.duplicate)
+            if !opensReplacementFirst {
+                try await eventually("the connection has closed") { peers[0].cluster.directory.everyConnection.isEmpty }
+                peers[0].cluster.lifecycle.transport?.dial(1_000, to: first.record.address, expecting: first.peer, within: .seconds(1))
+            }
             try await ClusterClock.sleep(for: .milliseconds(500))
             #expect(first.closedGracefully)
             #expect(loader.calls.count == 1)
