@@ -110,7 +110,7 @@ package final class WriteJournal: Sendable {
         replication.askForProgress(of: owner) { self.endPoll(of: owner, replicatedThrough: $0) }
     }
 
-    /// Trims a long journal in a task, because that would stall an event loop.
+    /// A long journal is trimmed in a task, so that it cannot stall an event loop.
     private func endPoll(of owner: PeerID, replicatedThrough clock: ClockReading?) {
         let hasEnded = state.withLockIfAvailable { state in
             guard state.journal.count <= Self.inlineTrimCountMax else { return false }

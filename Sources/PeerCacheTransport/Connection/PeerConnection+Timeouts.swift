@@ -8,7 +8,7 @@ extension PeerConnection {
     /// Sweeps are more frequent while calls with a fallback are being made, so that these give up on a sick peer sooner.
     static let busySweepInterval = TimeSpan.milliseconds(25)
     private static let busyPeriod = TimeSpan.seconds(1)
-    /// A request that has waited this long causes a probe.
+    /// The shortest wait after which a request causes a probe.
     private static let waitBeforeProbe = TimeSpan.milliseconds(5)
 
     package var health: PeerHealth { state.withLock { $0.detector.health } }

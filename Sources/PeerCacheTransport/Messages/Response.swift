@@ -30,7 +30,7 @@ package enum Response: Sendable {
     /// The result of storing a write at a replica or voter. Such a write arrives with its stamp already assigned.
     case applied(ResponseStatus, Stamp = .zero)
     /// The responding peer has replicated all of its writes up to this clock reading.
-    /// - Parameter poolDelay: How far that peer's thread pool is behind.
+    /// - Parameter poolDelay: How far that peer's thread pool is behind. It is zero unless the request was a probe.
     case clock(replicatedThrough: ClockReading, poolDelay: TimeSpan = .zero)
     /// The responding peer has renewed the requester's ownership lease.
     /// - Parameters:
