@@ -44,10 +44,12 @@ struct ServiceCommand: ParsableCommand {
 
     /// The size of the data with `--large`, as a multiple of the near cache.
     private static let largeDataRatio = 5.0
+    private static let popularitySkew = 0.9
     private static let memoryMegabytesMin = 16
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 3
+    @Option(help: "Keep all systems running, and alternate between them this many times per round. Needs --phases full.") var turns: Int?
     @Option(help: "Systems, separated by commas.") var systems = "peercache,redis-local,redis,dictionary"
     @Option(help: "Phases, separated by commas.") var phases = "full,paced,read,deploy"
     @Flag(help: "Reduce the memory, so that the products are five times as large as the near cache and the local cache.") var large = false
@@ -62,6 +64,8 @@ struct ServiceCommand: ParsableCommand {
     func validate() throws {
         let minimums: KeyValuePairs = [
             "--rounds must be at least 1": rounds >= 1,
+            "--turns must be at least 1": (turns ?? 1) >= 1,
+            "--turns needs --phases full": turns == nil || phases == Phase.full.rawValue,
             "--seconds must be positive": seconds > 0,
             "--instances must be at least 1": instances >= 1,
             "--users must be at least --instances": users >= instances,
@@ -101,6 +105,11 @@ struct ServiceCommand: ParsableCommand {
         Machine.write(peers: BaselineProgram.versions.filter { $0.key == "redis" }, asJSON: json)
         var measurements = Measurements()
         for round in 1...rounds {
+            if let turns {
+                Report.progress("\(name): round \(round) of \(rounds)")
+                try alternate(turns: turns, into: &measurements)
+                continue
+            }
             var figures: [ShopSystem: [Figure]] = [:]
             for system in try chosenSystems() {
                 Report.progress("\(name), \(system.rawValue): round \(round) of \(rounds)")
@@ -142,19 +151,47 @@ struct ServiceCommand: ParsableCommand {
         let deployment = try ShopDeployment(system, instances: instances, products: products, memoryMegabytes: memory)
         defer { deployment.stop() }
         let load = ShopLoad(ports: deployment.ports, users: users)
-        let zipf = Zipf(count: products, skew: 0.9)
-        if large {
-            _ = try load.run(everyProduct(), during: nil)
-        } else {
-            try fillEveryInstance(of: deployment)
-        }
-        _ = try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: warmup ?? seconds) }
+        let zipf = Zipf(count: products, skew: Self.popularitySkew)
+        try warmUp(deployment, load, zipf)
 
         let figures = try phases.flatMap { try measure($0, of: deployment, load, zipf) }
         if system == .peercache, phases.contains(.deploy) {
             measurements.addPeakMemory("\(name).deploy.peak", bytes: try deployment.peakBytes(), memoryMegabytes: memory)
         }
         return figures
+    }
+
+    /// Runs one round in which the systems take turns, so that a change in the machine's speed affects all of them alike.
+    private func alternate(turns: Int, into measurements: inout Measurements) throws {
+        let zipf = Zipf(count: products, skew: Self.popularitySkew)
+        var running: [(system: ShopSystem, deployment: ShopDeployment, load: ShopLoad)] = []
+        defer {
+            for shop in running {
+                shop.deployment.stop()
+            }
+        }
+        for system in try chosenSystems() {
+            let deployment = try ShopDeployment(system, instances: instances, products: products, memoryMegabytes: memoryMegabytes())
+            let load = ShopLoad(ports: deployment.ports, users: users)
+            running.append((system, deployment, load))
+            try warmUp(deployment, load, zipf)
+        }
+        for _ in 0..<turns {
+            var figures: [ShopSystem: [Figure]] = [:]
+            for (system, deployment, load) in running {
+                figures[system] = try measure(.full, of: deployment, load, zipf)
+            }
+            compare(figures, into: &measurements)
+        }
+    }
+
+    private func warmUp(_ deployment: ShopDeployment, _ load: ShopLoad, _ zipf: Zipf) throws {
+        if large {
+            _ = try load.run(everyProduct(), during: nil)
+        } else {
+            try fillEveryInstance(of: deployment)
+        }
+        _ = try load.run(reads(zipf)) { Thread.sleep(forTimeInterval: warmup ?? seconds) }
     }
 
     private func measure(_ phase: Phase, of deployment: ShopDeployment, _ load: ShopLoad, _ zipf: Zipf) throws -> [Figure] {
