@@ -62,7 +62,7 @@ struct ServiceCommand: ParsableCommand {
     @Option(help: "Requests per second in the paced phase.") var rate = 1_000.0
 
     func validate() throws {
-        let minimums: KeyValuePairs = [
+        let rules: KeyValuePairs = [
             "--rounds must be at least 1": rounds >= 1,
             "--turns must be at least 1": (turns ?? 1) >= 1,
             "--turns needs --phases full": turns == nil || phases == Phase.full.rawValue,
@@ -74,7 +74,7 @@ struct ServiceCommand: ParsableCommand {
             "--warmup must not be negative": (warmup ?? 0) >= 0,
             "--pause must not be negative": pause >= 0,
         ]
-        for (rule, isMet) in minimums where !isMet {
+        for (rule, isMet) in rules where !isMet {
             throw ValidationError(rule)
         }
         guard try memoryMegabytes() >= Self.memoryMegabytesMin else {
