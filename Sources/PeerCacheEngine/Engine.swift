@@ -27,6 +27,7 @@ package final class Engine: Sendable {
     package let loaders: TaskOwner
     package let batches: TaskOwner
     package let hotKeys = HotKeys()
+    let readSampling: ReadSampling
     private let nearRenewer: NearRenewer
     private let nearValidator: NearValidator
     private let nearRenewals: NearRenewalServer
@@ -53,10 +54,12 @@ package final class Engine: Sendable {
         let memory = MemoryBudget(totalBytes: memoryBytes)
         let near = NearStore(limits: .init(entriesMax: memory.nearEntriesMax, costMax: memory.nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: memory.sharerBytes)
+        readSampling = ReadSampling(cluster: cluster, store: store, caches: caches)
 
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.
         let lease = LeaseKeeper(
             cluster: cluster,
+            readSampling: readSampling,
             duration: gossip.period * gossip.suspicionFactor,
             writeDuration: gossip.rejectionSpan,
             isolationTimeout: isolationTimeout
@@ -79,7 +82,14 @@ package final class Engine: Sendable {
             configuration: replica
         )
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
-        nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
+        nearRenewer = NearRenewer(
+            cluster: cluster,
+            caches: caches,
+            coherence: coherence,
+            replicator: replicator,
+            server: nearRenewals,
+            sampling: readSampling
+        )
         nearValidator = NearValidator(
             cluster: cluster,
             caches: caches,
@@ -148,6 +158,7 @@ package final class Engine: Sendable {
             replication: writes.replication,
             coherence: coherence,
             nearRenewals: nearRenewals,
+            readSampling: readSampling,
             removals: removals,
             plugins: plugins
         )
@@ -160,7 +171,7 @@ package final class Engine: Sendable {
         callers.revokeLeasesOfSickCallers()
         coherence.tick()
         writes.replication.tick()
-        replicator.reportRecentReads()
+        replicator.reportRecentReads(sampling: readSampling)
         writes.journal.tick()
         links.activateLinks()
         tagForwarder.tick()
@@ -174,6 +185,7 @@ package final class Engine: Sendable {
         _ = store.sweep(now: now, bytesMax: TickLimits.sweptBytes)
         store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
 
+        readSampling.tick()
         nearValidator.tick()
         nearRenewer.tick()
         removalRetrier.tick()

@@ -67,7 +67,7 @@ extension Response {
         case .readClock:
             return .clock(replicatedThrough: wire.replicatedThrough, poolDelay: wire.poolDelay)
         case .renewLease:
-            return .renewed(isCutOff: wire.isCutOff, sickFor: wire.sickFor)
+            return .renewed(isCutOff: wire.isCutOff, sickFor: wire.sickFor, acceptsSamples: wire.acceptsSamples)
         case .invalidateFromRegion:
             return .invalidated(known: wire.stamp, mayConflict: wire.mayConflict)
         case .compareEverywhere:
@@ -174,7 +174,8 @@ extension Response {
         case .writtenMany(let skipped, let stamp):
             wire.stamp = stamp
             return .value(skipped)
-        case .renewed(let isCutOff, let sickFor):
+        case .renewed(let isCutOff, let sickFor, let acceptsSamples):
+            wire.acceptsSamples = acceptsSamples
             wire.sickFor = sickFor
             wire.isCutOff = isCutOff
         case .clock(let clock, let poolDelay):
