@@ -201,10 +201,13 @@ package final class LeaseKeeper: Sendable {
         let round = state.withLock { $0.schedule.beginRound(for: $0.lease, at: pace, now: sentAt) }
         let message = Cluster.renewalMessage(at: round.pace)
         let deadline = sentAt + TimeSpan(duration)
+        // Only the `writing` pace has time to spare, because it leaves 400 ms of the write lease.
+        let timing: WriteTiming = round.pace == .writing ? .deferrable : .immediate
         for voter in round.voters {
+            guard let connection = cluster.directory.connection(to: voter) else { continue }
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each
             // renewal has a deadline, so renewals cannot pile up.
-            cluster.directory.connection(to: voter)?.call(message, until: deadline, ignoresRequestLimit: true) { [weak self] response in
+            connection.call(message, until: deadline, ignoresRequestLimit: true, timing: timing) { [weak self] response in
                 self?.handle(response, from: voter, sentAt: sentAt)
             }
         }

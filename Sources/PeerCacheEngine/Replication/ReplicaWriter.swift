@@ -36,9 +36,9 @@ package final class ReplicaWriter: Sendable {
     }
 
     /// Sends a write to the replicas without waiting for acknowledgements.
-    package func send(_ content: Content, of key: HashedKey, stamp: Stamp, to replicas: [PeerID]) {
+    package func send(_ content: Content, of key: HashedKey, stamp: Stamp, to replicas: [PeerID], timing: WriteTiming = .immediate) {
         for replica in replicas {
-            let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: replica)
+            let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: replica, timing: timing)
             cluster.counters.add(isSent ? .copiesSent : .copiesDropped)
             if !isSent {
                 replicator.missed(key.hash, by: replica)
