@@ -6,8 +6,8 @@ package struct KeyList: Sendable {
     private(set) var hashes: [UInt64] = []
     private var endOffsets: [Int] = []
     /// A hash table with linear probing. An element is a key's index plus one, or 0 if empty. The table's size is a power of two, and it is
-    /// at most half full.
-    private var table: [Int]
+    /// at most half full. It is allocated for the first key, because a read that the near cache serves has none.
+    private var table: [Int] = []
     private let secret: HashSecret
 
     /// The typical size of an encoded key, which is used only to reserve memory.
@@ -16,6 +16,7 @@ package struct KeyList: Sendable {
 
     package init(count: Int, _ secret: HashSecret) {
         self.secret = secret
+        guard count > 0 else { return }
         bytes.reserveCapacity(count * Self.estimatedKeyBytes)
         hashes.reserveCapacity(count)
         endOffsets.reserveCapacity(count)
@@ -50,6 +51,9 @@ package struct KeyList: Sendable {
     @usableFromInline
     @discardableResult
     package mutating func insert(_ key: UnsafeRawBufferPointer) -> Int {
+        if table.isEmpty {
+            growTable()
+        }
         let hash = secret.hash(key)
         let position = probe(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
         guard table[position] == 0 else {
@@ -66,7 +70,7 @@ package struct KeyList: Sendable {
     }
 
     private mutating func growTable() {
-        table = Array(repeating: 0, count: 2 * table.count)
+        table = Array(repeating: 0, count: max(Self.tableSizeMin, 2 * table.count))
         for (index, hash) in hashes.enumerated() {
             let emptyPosition = probe(hash) { _ in false }
             table[emptyPosition] = index + 1
