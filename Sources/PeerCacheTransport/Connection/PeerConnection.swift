@@ -79,7 +79,7 @@ package final class PeerConnection: Sendable {
                 state.enqueue(large, id: id, isResponse: false)
             }
             encode(id, &state.frames)
-            needsFlush = state.beginFlush(timing)
+            needsFlush = state.beginFlush(large == nil ? timing : .immediate)
             return true
         }
         if needsFlush {
