@@ -132,6 +132,7 @@ extension PeerConnection {
     /// older than a stamp in that frame.
     private func takeBlock(_ state: inout State) -> NumberedFrames {
         state.deferredCount = 0
+        state.deferredBytes = 0
         return sealer.number(state.frames.takeBlock(reading: clock.reading()))
     }
 

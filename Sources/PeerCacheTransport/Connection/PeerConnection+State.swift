@@ -25,6 +25,8 @@ extension PeerConnection {
         var isFlushScheduled = false
         /// The number of ``WriteTiming/deferrable`` messages that are waiting for the next write.
         var deferredCount = 0
+        /// The bytes of `frames` that those messages take.
+        var deferredBytes = 0
         /// The socket that senders use to bypass the event loop. `nil` if the connection is closed or file descriptors are scarce.
         var directSocket: DirectSocket?
         /// The number of responses in the most recent read.
@@ -69,10 +71,10 @@ extension PeerConnection {
             return frames.isEmpty && gossip.isEmpty && budget.isEmpty
         }
 
-        /// Whether the socket has accepted all output, so that a flush would have nothing to do.
+        /// Whether the socket has accepted all output except for deferred messages, so that no flush is needed.
         var isFlushed: Bool {
             guard !mayHaveBufferedBytes, partialWrite == nil, stalledSince == nil else { return false }
-            return frames.isEmpty && gossip.isEmpty && largeValues.isEmpty && chunksToAcknowledge == 0
+            return frames.byteCount == deferredBytes && gossip.isEmpty && largeValues.isEmpty && chunksToAcknowledge == 0
         }
 
         /// Marks a flush as scheduled. If this returns `true`, the caller must call `scheduleFlush()` after it has released the lock.
@@ -82,6 +84,7 @@ extension PeerConnection {
             }
             if timing == .deferrable, isBusy, frames.byteCount <= WriteTiming.deferredBytesMax {
                 deferredCount += 1
+                deferredBytes = frames.byteCount
                 return false
             }
             isFlushScheduled = true

@@ -14,6 +14,7 @@ import Testing
         case idle
         case busyButSilent
         case anotherMessage
+        case incomingMessage
         case closing
         case shortTimeout
         case largeBody
@@ -21,7 +22,7 @@ import Testing
 
     @Test(arguments: [
         (Traffic.idle, 0..<2), (.busyButSilent, 18..<22), (.anotherMessage, 5..<7), (.closing, 0..<22), (.shortTimeout, 0..<2),
-        (.largeBody, 0..<2),
+        (.largeBody, 0..<2), (.incomingMessage, 18..<22),
     ])
     func deferrableRequestWaitsOnlyForTheNextWriteOrSweep(traffic: Traffic, milliseconds: Range<Int>) async throws {
         try await withCluster(of: 2) { peers in
@@ -40,6 +41,8 @@ import Testing
                 try await ClusterClock.sleep(for: .milliseconds(5))
                 if traffic == .anotherMessage {
                     connection.post(cache.message(.reportReads))
+                } else if traffic == .incomingMessage {
+                    peers[1].cluster.post(cache.message(.reportReads), to: peers[0].cluster.me)
                 } else if traffic == .closing {
                     connection.close(.duplicate)
                 }
