@@ -16,18 +16,22 @@ package final class BumpArena {
         var extraBlocks: [UnsafeMutableRawPointer] = []
     }
 
-    private static let blockBytes = 64 * 1024
+    package static let blockBytes = 64 * 1024
+    /// The first block of an arena for one message. Freeing 64 KiB makes glibc consolidate its heap, which costs more than most messages.
+    static let smallBlockBytes = 1024
     private static let alignment = 16
 
     private let firstBlock: UnsafeMutableRawPointer
+    private let firstBlockBytes: Int
     /// The state needs a stable address, because protobuf-c passes it back to the allocation callback.
     private let state: UnsafeMutablePointer<State>
     private let allocator: UnsafeMutablePointer<ProtobufCAllocator>
 
-    package init() {
-        firstBlock = .allocate(byteCount: Self.blockBytes, alignment: Self.alignment)
+    package init(firstBlockBytes: Int = BumpArena.blockBytes) {
+        self.firstBlockBytes = firstBlockBytes
+        firstBlock = .allocate(byteCount: firstBlockBytes, alignment: Self.alignment)
         state = .allocate(capacity: 1)
-        state.initialize(to: State(current: firstBlock, currentBytes: Self.blockBytes))
+        state.initialize(to: State(current: firstBlock, currentBytes: firstBlockBytes))
         allocator = .allocate(capacity: 1)
         allocator.initialize(
             to: ProtobufCAllocator(
@@ -65,9 +69,9 @@ package final class BumpArena {
         }
         state.pointee.extraBlocks.removeAll()
         state.pointee.current = firstBlock
-        state.pointee.currentBytes = Self.blockBytes
+        state.pointee.currentBytes = firstBlockBytes
         // Make every allocation fail until the next reset.
-        state.pointee.offset = Self.blockBytes
+        state.pointee.offset = firstBlockBytes
         state.pointee.cap = 0
     }
 
@@ -113,7 +117,7 @@ package final class BumpArena {
 extension BumpArena {
     /// Calls `body` with an arena that has no cap. Data that is copied into the arena stays valid until `body` returns.
     static func withTemporary<Result>(_ body: (BumpArena) -> Result) -> Result {
-        let arena = BumpArena()
+        let arena = BumpArena(firstBlockBytes: smallBlockBytes)
         arena.reset(cap: .max)
         return withExtendedLifetime(arena, body)
     }

@@ -26,7 +26,7 @@ package enum PayloadDecoder {
         _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
         _ body: (Message) throws(WireError) -> Result
     ) throws(WireError) -> Result {
-        let arena = BumpArena()
+        let arena = BumpArena(firstBlockBytes: BumpArena.smallBlockBytes)
         // Double the usual memory limit. An entry that holds only a zero watermark is four bytes on the wire, but a whole struct in memory.
         arena.reset(cap: WireDecoder.arenaCap(frameBytes: 2 * bytes.count))
         guard let message = arena.unpack(bytes, initialize) else { throw .undecodable }
