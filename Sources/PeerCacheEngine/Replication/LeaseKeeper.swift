@@ -238,7 +238,10 @@ package final class LeaseKeeper: Sendable {
     }
 
     private func handle(_ response: Response, from voter: PeerID, sentAt: MonotonicTime) {
-        guard case .renewed(let isCutOff, let sickTime, let acceptsSamples) = response else { return }
+        guard case .renewed(let isCutOff, let sickTime, let acceptsSamples) = response else {
+            readSampling.recordObjection()
+            return
+        }
         if !acceptsSamples {
             readSampling.recordObjection()
         }

@@ -49,7 +49,9 @@ extension ByteStore {
 
     /// Whether at least half of the memory limit is in use, or half of any cache's quota.
     package var isHalfFull: Bool {
-        if shared.budget.pointee.usedBytes >= shared.budget.pointee.limit / 2 {
+        // Free pages stay charged until their memory is needed.
+        let freeBytes = shared.arena.pointee.pageCounts.free * Arena.pageCharge
+        if shared.budget.pointee.usedBytes - freeBytes >= shared.budget.pointee.limit / 2 {
             return true
         }
         return quotas.withLock { $0 }.contains { cache in

@@ -53,6 +53,26 @@ import Testing
         }
     }
 
+    @Test func storeOfSmallValuesHasRoomAgainOnceTheyExpire() async throws {
+        try await withCluster(of: 1, configure: { $0.memory = .megabytes(4) }) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(3)))
+            for key in 0..<8_000 {
+                try await cache.set(key, String(repeating: "x", count: 400))
+            }
+            #expect(peers[0].engine.store.isHalfFull)
+            try await ClusterClock.sleep(for: .seconds(10))
+            #expect(samplingCount(peers) == 1)
+        }
+    }
+
+    @Test func clusterWithMoreMembersThanVotersDoesNotSample() async throws {
+        try await withCluster(of: OwnershipLease.votersMax + 1) { peers in
+            try await ClusterClock.sleep(for: .seconds(3))
+            #expect(peers.allSatisfy { $0.engine.readSampling.acceptsSamples })
+            #expect(samplingCount(peers) == 0)
+        }
+    }
+
     @Test func oneMemberThatRefreshesStopsAllSampling() async throws {
         try await withCluster(of: 3) { peers in
             try await eventually("all peers sample") { samplingCount(peers) == 3 }
