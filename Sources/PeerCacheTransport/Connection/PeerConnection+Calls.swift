@@ -127,6 +127,9 @@ extension PeerConnection {
             if let refusal = register(call, options, in: &state, encode) {
                 return refusal
             }
+            if options.timing == .deferrable {
+                state.deferredCallCount += 1
+            }
             let isSent = options.timing == .immediate && sendDirectly(&state, now: options.sentAt)
             if !isSent {
                 needsFlush = state.beginFlush(options.timing)

@@ -110,6 +110,7 @@ extension PeerConnection {
             guard !state.isClosed else { return nil }
             state.mayHaveBufferedBytes = true
             state.frames.append(goodbye)
+            state.endDeferral()
             urgent = takeUrgent(&state)
             return sealer.number(state.frames.take(reading: clock.reading()))
         }

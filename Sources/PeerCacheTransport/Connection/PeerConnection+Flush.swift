@@ -27,7 +27,7 @@ extension PeerConnection {
 
     /// Whether the connection is quiet enough for direct writes. Calls that the latest read has answered count too.
     private func hasFewCalls(_ state: borrowing State) -> Bool {
-        max(state.table.count - state.deferredCount, state.responsesRead) <= Self.directCallsMax
+        max(state.table.count - state.deferredCallCount, state.responsesRead) <= Self.directCallsMax
     }
 
     /// Writes to the socket from the calling thread if few requests are in flight. This avoids waking the event loop. The caller must hold
@@ -131,8 +131,7 @@ extension PeerConnection {
     /// Removes and numbers the oldest frames. This reads the clock under the lock, so that the clock reading in a frame's header is never
     /// older than a stamp in that frame.
     private func takeBlock(_ state: inout State) -> NumberedFrames {
-        state.deferredCount = 0
-        state.deferredBytes = 0
+        state.endDeferral()
         return sealer.number(state.frames.takeBlock(reading: clock.reading()))
     }
 

@@ -23,9 +23,9 @@ extension PeerConnection {
         var chunksToAcknowledge = 0
         /// Whether a flush will follow without a sender scheduling one. This also holds during a read and while the channel is unwritable.
         var isFlushScheduled = false
-        /// The number of ``WriteTiming/deferrable`` messages that are waiting for the next write.
-        var deferredCount = 0
-        /// The bytes of `frames` that those messages take.
+        /// The number of ``WriteTiming/deferrable`` calls that have been queued since the last write.
+        var deferredCallCount = 0
+        /// The bytes of `frames` that deferred calls and posts take.
         var deferredBytes = 0
         /// The socket that senders use to bypass the event loop. `nil` if the connection is closed or file descriptors are scarce.
         var directSocket: DirectSocket?
@@ -83,12 +83,17 @@ extension PeerConnection {
                 return false
             }
             if timing == .deferrable, isBusy, frames.byteCount <= WriteTiming.deferredBytesMax {
-                deferredCount += 1
                 deferredBytes = frames.byteCount
                 return false
             }
             isFlushScheduled = true
             return true
+        }
+
+        /// Records that the deferred messages are being written.
+        mutating func endDeferral() {
+            deferredCallCount = 0
+            deferredBytes = 0
         }
 
         /// Returns an ID for a request that is not in the request table.

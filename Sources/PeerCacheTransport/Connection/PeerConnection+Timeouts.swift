@@ -53,7 +53,7 @@ extension PeerConnection {
             isStuck = hasExceededWriteTimeout(state, now: now)
             expiredReservations = state.budget.removeExpired(now: now, abandonedBytesMax: limits.largeBytesMax)
             let hasQueuedProbe = queueProbeIfNeeded(&state, now: now, own: ownDelays)
-            needsFlush = hasQueuedProbe || !expiredCalls.isEmpty || state.deferredCount > 0
+            needsFlush = hasQueuedProbe || !expiredCalls.isEmpty || state.deferredBytes > 0
         }
 
         for reservation in expiredReservations {
