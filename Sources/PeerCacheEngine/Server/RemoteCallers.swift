@@ -156,7 +156,8 @@ package final class RemoteCallers: Sendable {
         }
     }
 
-    /// Releases all loads and leases of a connection. A duplicate keeps its leases for a tick, because its replacement may not be open yet.
+    /// Releases all loads and leases of a connection. A duplicate keeps its leases for one or two ticks, because its replacement may
+    /// not be open yet.
     package func closed(_ connection: PeerConnection) {
         let callerID = ObjectIdentifier(connection)
         let hasLeases = callers.withLock { $0[callerID]?.leases.isEmpty == false }

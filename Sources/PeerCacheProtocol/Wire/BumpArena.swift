@@ -93,7 +93,8 @@ package final class BumpArena {
         state.pointee.allocatedBytes += rounded
 
         if rounded > state.pointee.currentBytes - state.pointee.offset {
-            let bytes = max(rounded, blockBytes)
+            let usualBytes = min(2 * state.pointee.currentBytes, blockBytes)
+            let bytes = max(rounded, usualBytes)
             let block = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: alignment)
             state.pointee.extraBlocks.append(block)
             state.pointee.current = block
