@@ -42,6 +42,8 @@ import Testing
                 if traffic == .anotherMessage {
                     connection.post(cache.message(.reportReads))
                 } else if traffic == .incomingMessage {
+                    // A simulated connection has no direct socket, so it never clears this flag itself.
+                    connection.state.withLock { $0.mayHaveBufferedBytes = false }
                     peers[1].cluster.post(cache.message(.reportReads), to: peers[0].cluster.me)
                 } else if traffic == .closing {
                     connection.close(.duplicate)
