@@ -9,8 +9,9 @@ import Testing
 @Suite(.simulated, .timeLimit(.minutes(3))) struct ReadSamplingTests {
     private typealias Strings = Cache<Int, String>
 
-    /// There are many more of these than a renewal reports before it samples.
-    private let hotKeys = 0..<300
+    /// There are many more of these than a renewal reports before it samples. There are fewer than `TinyLFU.scanMax`, because
+    /// that policy evicts a used entry once it has passed that many in a row, even if all reads are reported.
+    private let hotKeys = 0..<200
     private let filler = String(repeating: "x", count: 15_000)
 
     private func samplingCount(_ peers: [CachePeer]) -> Int {
