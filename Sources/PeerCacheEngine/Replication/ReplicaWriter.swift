@@ -46,7 +46,7 @@ package final class ReplicaWriter: Sendable {
         }
     }
 
-    /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
+    /// Like ``send(_:of:stamp:to:timing:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
     func sendTracked(_ content: Content, of key: HashedKey, stamp: Stamp, to others: [PeerID], bufferIndex: Int) {
         if content.large != nil {
             // Wait for the replicas to acknowledge a large value. ``ReplicationTracker`` cannot verify its delivery, because the value is
