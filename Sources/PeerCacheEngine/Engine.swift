@@ -27,7 +27,6 @@ package final class Engine: Sendable {
     package let loaders: TaskOwner
     package let batches: TaskOwner
     package let hotKeys = HotKeys()
-    let readSampling: ReadSampling
     private let nearRenewer: NearRenewer
     private let nearValidator: NearValidator
     private let nearRenewals: NearRenewalServer
@@ -54,12 +53,10 @@ package final class Engine: Sendable {
         let memory = MemoryBudget(totalBytes: memoryBytes)
         let near = NearStore(limits: .init(entriesMax: memory.nearEntriesMax, costMax: memory.nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: memory.sharerBytes)
-        readSampling = ReadSampling(cluster: cluster, store: store, caches: caches)
 
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.
         let lease = LeaseKeeper(
             cluster: cluster,
-            readSampling: readSampling,
             duration: gossip.period * gossip.suspicionFactor,
             writeDuration: gossip.rejectionSpan,
             isolationTimeout: isolationTimeout
@@ -82,14 +79,7 @@ package final class Engine: Sendable {
             configuration: replica
         )
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
-        nearRenewer = NearRenewer(
-            cluster: cluster,
-            caches: caches,
-            coherence: coherence,
-            replicator: replicator,
-            server: nearRenewals,
-            sampling: readSampling
-        )
+        nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
         nearValidator = NearValidator(
             cluster: cluster,
             caches: caches,
@@ -158,7 +148,6 @@ package final class Engine: Sendable {
             replication: writes.replication,
             coherence: coherence,
             nearRenewals: nearRenewals,
-            readSampling: readSampling,
             removals: removals,
             plugins: plugins
         )
@@ -171,7 +160,7 @@ package final class Engine: Sendable {
         callers.revokeLeasesOfSickCallers()
         coherence.tick()
         writes.replication.tick()
-        replicator.reportRecentReads(sampling: readSampling)
+        replicator.reportRecentReads()
         writes.journal.tick()
         links.activateLinks()
         tagForwarder.tick()
@@ -185,7 +174,6 @@ package final class Engine: Sendable {
         _ = store.sweep(now: now, bytesMax: TickLimits.sweptBytes)
         store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
 
-        readSampling.tick()
         nearValidator.tick()
         nearRenewer.tick()
         removalRetrier.tick()

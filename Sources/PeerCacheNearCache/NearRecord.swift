@@ -27,16 +27,13 @@ struct NearRecord {
         static let keySecond = 7
     }
 
-    /// The word that says how long an entry is valid. From the lowest bit, it has 45 bits for the expiry, 3 for the number of
-    /// extensions, and 16 for the epoch.
+    /// The word that says how long an entry is valid. The lower 48 bits are its expiry, and the upper 16 bits are its epoch.
     struct Lifetime {
         private static let epochShift: UInt64 = 48
-        private static let extensionsShift: UInt64 = 45
-        private static let extensionsMask: UInt64 = 0b111
-        private static let expiryMask: UInt64 = 0x1FFF_FFFF_FFFF
+        private static let expiryMask: UInt64 = 0xFFFF_FFFF_FFFF
         /// The milliseconds that stand for no expiry. They exceed the 292 years of a `MonotonicTime`, so ``expires`` saturates and returns
-        /// `.distantFuture`. Every other time needs at most 44 bits, and cannot spill into the other fields.
-        private static let neverMilliseconds: UInt64 = 0x1FFF_FFFF_FFFF
+        /// `.distantFuture`. Every other time needs at most 44 bits, and cannot spill into the epoch.
+        private static let neverMilliseconds: UInt64 = 0xFFFF_FFFF_FFFF
 
         let bits: UInt64
 
@@ -45,16 +42,12 @@ struct NearRecord {
         }
 
         /// The expiry is rounded down to whole milliseconds.
-        init(epoch: UInt16, expires: MonotonicTime, extensions: UInt64 = 0) {
+        init(epoch: UInt16, expires: MonotonicTime) {
             let milliseconds = expires == .distantFuture ? Self.neverMilliseconds : UInt64(clamping: expires.milliseconds)
-            let extensionBits = (extensions & Self.extensionsMask) &<< Self.extensionsShift
-            bits = (UInt64(epoch) &<< Self.epochShift) | extensionBits | milliseconds
+            bits = (UInt64(epoch) &<< Self.epochShift) | milliseconds
         }
 
         var expires: MonotonicTime { MonotonicTime(milliseconds: Int64(truncatingIfNeeded: bits & Self.expiryMask)) }
-        /// How often the entry has been extended, modulo 8.
-        var extensions: UInt64 { (bits &>> Self.extensionsShift) & Self.extensionsMask }
-
         /// The epoch of the key's slot and cache when the value was requested (see ``NearStore``).
         var epoch: UInt16 { UInt16(truncatingIfNeeded: bits &>> Self.epochShift) }
     }
@@ -119,7 +112,6 @@ struct NearRecord {
 
     var expires: MonotonicTime { lifetime.expires }
     var epoch: UInt16 { lifetime.epoch }
-    var extensions: UInt64 { lifetime.extensions }
     var isSuspended: Bool { expires == NearStore.suspendedExpiry }
     /// A copy of the key.
     var key: [UInt8] { keyWords.key }

@@ -219,14 +219,13 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// - Parameters:
     ///   - now: The current time, which must be in whole milliseconds. A record rounds its expiry down to those, so an expiry within the
     ///     current millisecond could otherwise count as later than `now`, although the stored one is not.
-    ///   - newExpiry: Receives the clock reading in the entry's stamp, and whether this extension is in the sample, which consists of
-    ///     each entry's first extension and every eighth after it. It runs under a lock, so it must not call the store.
+    ///   - newExpiry: Receives the clock reading in the entry's stamp. It runs under a lock, so it must not call the store.
     package func extend(
         hash: UInt64,
         cache: UInt16,
         key: UnsafeRawBufferPointer,
         now: MonotonicTime,
-        newExpiry: (_ clock: ClockReading, _ isInSample: Bool) -> MonotonicTime
+        newExpiry: (_ clock: ClockReading) -> MonotonicTime
     ) -> Bool {
         let shard = shard(of: hash)
         shard.lock.lock()
@@ -237,10 +236,9 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         if record.expires > now {
             return true
         }
-        let expires = min(newExpiry(record.clock, record.extensions == 0), record.deadline)
+        let expires = min(newExpiry(record.clock), record.deadline)
         guard expires > now else { return false }
-        let lifetime = NearRecord.Lifetime(epoch: record.epoch, expires: expires, extensions: record.extensions + 1)
-        shard.table.setLifetime(lifetime, at: position)
+        shard.table.setLifetime(NearRecord.Lifetime(epoch: record.epoch, expires: expires), at: position)
         return true
     }
 

@@ -8,7 +8,7 @@ import Testing
 
     private func extend(_ key: String, now: Int64, to expiry: Int64) -> Bool {
         Array(key.utf8).withUnsafeBytes {
-            near.store.extend(hash: NearFixture.hash(key), cache: near.cache, key: $0, now: MonotonicTime(milliseconds: now)) { _, _ in
+            near.store.extend(hash: NearFixture.hash(key), cache: near.cache, key: $0, now: MonotonicTime(milliseconds: now)) { _ in
                 MonotonicTime(milliseconds: expiry)
             }
         }
@@ -31,25 +31,6 @@ import Testing
         #expect(near.get("7", now: 107) == nil)
         #expect(!extend("7", now: 107, to: 1000))
         #expect(near.store.sweep(now: MonotonicTime(milliseconds: 107), entriesMax: 1000) == 8)
-    }
-
-    @Test func sampleHasTheFirstExtensionAndEveryEighthAfterIt() {
-        near.insert("key", 1, expires: 10, deadline: 1000)
-        var sample: [Int64] = []
-        for now in Int64(10)..<30 {
-            Array("key".utf8).withUnsafeBytes { key in
-                let time = MonotonicTime(milliseconds: now)
-                _ = near.store.extend(hash: NearFixture.hash("key"), cache: near.cache, key: key, now: time) { _, isInSample in
-                    if isInSample {
-                        sample.append(now)
-                    }
-                    return time + .milliseconds(1)
-                }
-            }
-            #expect(near.get("key", now: now) == 1)
-            #expect(near.get("key", now: now + 1) == nil)
-        }
-        #expect(sample == [10, 18, 26])
     }
 
     @Test func removeAllRejectsValuesThatWereRequestedEarlier() {

@@ -690,7 +690,7 @@ const ProtobufCMessageDescriptor peercache__request__descriptor =
   (ProtobufCMessageInit) peercache__request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__response__field_descriptors[20] =
+static const ProtobufCFieldDescriptor peercache__response__field_descriptors[19] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -920,20 +920,8 @@ static const ProtobufCFieldDescriptor peercache__response__field_descriptors[20]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    NULL, /* CODE_SIZE */
-    77,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Peercache__Response, accepts_samples),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
-static const ProtobufCIntRange peercache__response__number_ranges[7 + 1] =
+static const ProtobufCIntRange peercache__response__number_ranges[6 + 1] =
 {
   { 1, 0 },
   { 20, 9 },
@@ -941,18 +929,17 @@ static const ProtobufCIntRange peercache__response__number_ranges[7 + 1] =
   { 50, 16 },
   { 60, 17 },
   { 75, 18 },
-  { 77, 19 },
-  { 0, 20 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor peercache__response__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Response),
-  20,
+  19,
   peercache__response__field_descriptors,
   NULL, /* CODE_SIZE */
-  7,  peercache__response__number_ranges,
+  6,  peercache__response__number_ranges,
   (ProtobufCMessageInit) peercache__response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -2,8 +2,7 @@
 ///
 /// The renewer keeps a ``NearLease`` for each owner. An entry is not touched when its lease is renewed. Instead, the first read after the
 /// entry has expired extends it, and is reported to the owner with the next renewal. The owner thus sees about one read per key and
-/// `nearFor`, as it would if the entry were fetched again, unless ``ReadSampling`` allows fewer.
-/// ``NearRenewalServer`` is the owner's side.
+/// `nearFor`, as it would if the entry were fetched again. ``NearRenewalServer`` is the owner's side.
 package final class NearRenewer: Sendable {
     /// With three renewals per `nearFor`, one can fail without any entry expiring.
     private static let renewalsPerLifetime = 3
@@ -16,23 +15,14 @@ package final class NearRenewer: Sendable {
     private let coherence: NearCoherence
     private let replicator: Replicator
     private let server: NearRenewalServer
-    private let sampling: ReadSampling
     private let leases = Lock(SortedMap<PeerID, NearLease>())
 
-    init(
-        cluster: Cluster,
-        caches: CacheRegistry,
-        coherence: NearCoherence,
-        replicator: Replicator,
-        server: NearRenewalServer,
-        sampling: ReadSampling
-    ) {
+    init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, replicator: Replicator, server: NearRenewalServer) {
         self.cluster = cluster
         self.caches = caches
         self.coherence = coherence
         self.replicator = replicator
         self.server = server
-        self.sampling = sampling
     }
 
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
@@ -41,13 +31,12 @@ package final class NearRenewer: Sendable {
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
         var needsConfirmation = false
-        let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock, isInSample in
-            let isOptional = !isInSample && sampling.isAllowed(at: now)
+        let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
             needsConfirmation = owner != routing.me
             var confirmedAt = MonotonicTime.zero
             leases.withLock { leases in
                 leases.change(owner, default: NearLease()) { lease in
-                    lease.recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, isOptional: isOptional, now: now)
+                    lease.recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
                     confirmedAt = lease.confirmedAt ?? .zero
                 }
             }

@@ -27,18 +27,16 @@ package final class LeaseKeeper: Sendable {
     private static let cutOffGrace = Duration.seconds(1)
 
     private let cluster: Cluster
-    private let readSampling: ReadSampling
     /// Called when the lease's status has changed. The ``Replicator`` sets it.
     let onChange = Lock<(@Sendable () -> Void)?>(nil)
     /// What the voters have said about this peer's health in their renewals.
     let sicknessReports = Lock(SicknessReports())
 
-    init(cluster: Cluster, readSampling: ReadSampling, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
+    init(cluster: Cluster, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
         self.duration = duration
         self.writeDuration = min(writeDuration, duration)
         self.isolationTimeout = isolationTimeout
         self.cluster = cluster
-        self.readSampling = readSampling
         let lease = OwnershipLease(me: cluster.me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
         state = Lock(State(lease: lease))
     }
@@ -238,13 +236,7 @@ package final class LeaseKeeper: Sendable {
     }
 
     private func handle(_ response: Response, from voter: PeerID, sentAt: MonotonicTime) {
-        guard case .renewed(let isCutOff, let sickTime, let acceptsSamples) = response else {
-            readSampling.recordObjection()
-            return
-        }
-        if !acceptsSamples {
-            readSampling.recordObjection()
-        }
+        guard case .renewed(let isCutOff, let sickTime) = response else { return }
         if isCutOff {
             cluster.health.cutOffMembers.withLock { $0.recordReport(by: voter, now: ClusterClock.monotonicNow) }
         }

@@ -45,9 +45,6 @@ package final class Replicator: Sendable {
     let takeoverSources = Lock(TakeoverSources())
 
     let recentReads = RecentReads()
-    private let readsReportedAt = Atomic(MonotonicTime.zero)
-    /// The time between two reports of ``recentReads`` while a sample is enough.
-    private static let sampledReportInterval = TimeSpan.seconds(1)
     package let cluster: Cluster
     package let store: ByteStore
     package let caches: CacheRegistry
@@ -380,13 +377,7 @@ package final class Replicator: Sendable {
     }
 
     /// Reports recently read keys to the replicas. A report that cannot be sent is dropped, because hot keys appear in the next report too.
-    func reportRecentReads(sampling: ReadSampling) {
-        let now = ClusterClock.coarseNow
-        if sampling.isAllowed(at: now), now < readsReportedAt.load(ordering: .relaxed) + Self.sampledReportInterval {
-            return
-        }
-        readsReportedAt.store(now, ordering: .relaxed)
-
+    func reportRecentReads() {
         let routing = cluster.routing
         let caches = caches.byIndex
         let notices = recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.descriptor.options.copies ?? 1 })

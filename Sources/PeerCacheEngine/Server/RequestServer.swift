@@ -10,7 +10,6 @@ final class RequestServer: MessageHandler {
     let replication: ReplicationTracker
     let coherence: NearCoherence
     let nearRenewals: NearRenewalServer
-    let readSampling: ReadSampling
     let removals: RemovalServer
     let plugins: Plugins
 
@@ -22,7 +21,6 @@ final class RequestServer: MessageHandler {
         replication: ReplicationTracker,
         coherence: NearCoherence,
         nearRenewals: NearRenewalServer,
-        readSampling: ReadSampling,
         removals: RemovalServer,
         plugins: Plugins
     ) {
@@ -32,7 +30,6 @@ final class RequestServer: MessageHandler {
         self.replicator = replicator
         self.replication = replication
         self.coherence = coherence
-        self.readSampling = readSampling
         self.removals = removals
         self.plugins = plugins
         self.nearRenewals = nearRenewals
@@ -91,11 +88,8 @@ final class RequestServer: MessageHandler {
             reply.send(.clock(replicatedThrough: replication.replicatedThrough, poolDelay: poolDelay))
         case .renewLease:
             let routing = cluster.routing
-            if OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer)) {
-                reply.send(cluster.grantRenewal(message, acceptsSamples: readSampling.acceptsSamples))
-            } else {
-                reply.send(.notOwner(placement: routing.digest))
-            }
+            let isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
+            reply.send(isGranted ? cluster.grantRenewal(message) : .notOwner(placement: routing.digest))
         case .renewNear:
             nearRenewals.serve(message)
         case .reportReads:

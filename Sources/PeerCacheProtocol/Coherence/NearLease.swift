@@ -14,8 +14,6 @@ package struct NearLease: Sendable {
     package static let creditMax = TimeSpan.seconds(10)
     /// A renewal is full once its keys take 64 KiB.
     private static let keyBytesMax = 64 << 10
-    /// A few reads add little to the cost of a renewal, so optional ones are left out only once it has this many.
-    private static let readsBeforeSampling = 8
 
     /// The time at which the latest confirmed renewal was sent, or `nil` if none has been confirmed.
     package private(set) var confirmedAt: MonotonicTime?
@@ -42,20 +40,11 @@ package struct NearLease: Sendable {
     }
 
     /// Records a read for the next renewal. If that renewal is full, the read is not reported. A hot key is read again soon anyway.
-    /// - Parameters:
-    ///   - clock: The clock reading in the stamp of the near-cache entry.
-    ///   - isOptional: Whether the owner can do without this read.
-    package mutating func recordRead(
-        of key: UnsafeRawBufferPointer,
-        in cache: [UInt8],
-        clock: ClockReading,
-        isOptional: Bool = false,
-        now: MonotonicTime
-    ) {
+    /// - Parameter clock: The clock reading in the stamp of the near-cache entry.
+    package mutating func recordRead(of key: UnsafeRawBufferPointer, in cache: [UInt8], clock: ClockReading, now: MonotonicTime) {
         let extended = max(activeUntil, now) + Self.creditPerRead
         activeUntil = min(extended, now + Self.creditMax)
         guard !isFull else { return }
-        guard !isOptional || readCount < Self.readsBeforeSampling else { return }
 
         let index = reads.firstIndex { $0.cache == cache } ?? reads.count
         if index == reads.count {

@@ -135,7 +135,6 @@ package final class WireDecoder {
         response.message = UnsafeRawBufferPointer(rebasing: truncatedText)
         response.poolDelay = .milliseconds(Int64(message.pool_delay_ms))
         response.isCutOff = message.cut_off != 0
-        response.acceptsSamples = message.accepts_samples != 0
         response.sickFor = .milliseconds(Int64(clamping: message.sick_for_ms))
         response.lease = message.lease
         response.placement = response.lease == 0 ? message.placement : 0

@@ -90,7 +90,6 @@ package enum WireEncoder {
         message.lease = response.lease
         message.sick_for_ms = UInt64(clamping: response.sickFor.milliseconds)
         message.pool_delay_ms = UInt32(clamping: response.poolDelay / TimeSpan.milliseconds(1))
-        message.accepts_samples = response.acceptsSamples ? 1 : 0
         message.cut_off = response.isCutOff ? 1 : 0
         message.placement = response.placement
         message.near_number = response.nearNumber

@@ -26,8 +26,6 @@ package struct WireResponse {
     package var isCutOff = false
     /// For how long the responding voter has found the requester sick, in whole milliseconds.
     package var sickFor = TimeSpan.zero
-    /// Whether the responding peer needs only a sample of the reads of its values.
-    package var acceptsSamples = false
     /// The reason why the key was not cached when the request arrived. It is set even if a `get` then loaded the key.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.

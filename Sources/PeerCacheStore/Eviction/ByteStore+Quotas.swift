@@ -47,19 +47,6 @@ extension ByteStore {
         enforceQuota(cache.value, from: 0)
     }
 
-    /// Whether at least half of the memory limit is in use, or half of any cache's quota.
-    package var isHalfFull: Bool {
-        // Free pages stay charged until their memory is needed.
-        let freeBytes = shared.arena.pointee.pageCounts.free * Arena.pageCharge
-        if shared.budget.pointee.usedBytes - freeBytes >= shared.budget.pointee.limit / 2 {
-            return true
-        }
-        return quotas.withLock { $0 }.contains { cache in
-            guard let quota = shared.caches.pointee.quota(cache) else { return false }
-            return shared.caches.pointee.valueBytes(cache) >= quota / 2
-        }
-    }
-
     /// Moves a cache's values into eviction lists of their own, in every shard.
     private func addEvictionSets(for cache: UInt16) {
         for number in 0..<shardCount {

@@ -36,8 +36,7 @@ package enum Response: Sendable {
     /// - Parameters:
     ///   - isCutOff: Whether the responding peer cannot renew its own lease.
     ///   - sickFor: For how long it has found the requester sick, or zero.
-    ///   - acceptsSamples: Whether it needs only a sample of the reads of its values.
-    case renewed(isCutOff: Bool, sickFor: TimeSpan = .zero, acceptsSamples: Bool = false)
+    case renewed(isCutOff: Bool, sickFor: TimeSpan = .zero)
     case vote(QuorumRead.Response)
     /// - Parameter mayConflict: Whether the responding peer's region may also have written the key.
     case invalidated(known: Stamp, mayConflict: Bool)

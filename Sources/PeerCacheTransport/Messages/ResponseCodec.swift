@@ -67,7 +67,7 @@ extension Response {
         case .readClock:
             return .clock(replicatedThrough: wire.replicatedThrough, poolDelay: wire.poolDelay)
         case .renewLease:
-            return .renewed(isCutOff: wire.isCutOff, sickFor: wire.sickFor, acceptsSamples: wire.acceptsSamples)
+            return .renewed(isCutOff: wire.isCutOff, sickFor: wire.sickFor)
         case .invalidateFromRegion:
             return .invalidated(known: wire.stamp, mayConflict: wire.mayConflict)
         case .compareEverywhere:
@@ -174,8 +174,7 @@ extension Response {
         case .writtenMany(let skipped, let stamp):
             wire.stamp = stamp
             return .value(skipped)
-        case .renewed(let isCutOff, let sickFor, let acceptsSamples):
-            wire.acceptsSamples = acceptsSamples
+        case .renewed(let isCutOff, let sickFor):
             wire.sickFor = sickFor
             wire.isCutOff = isCutOff
         case .clock(let clock, let poolDelay):

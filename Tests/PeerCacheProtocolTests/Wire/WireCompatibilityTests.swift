@@ -23,7 +23,7 @@ import Testing
         expected_origin 19/7, lease 21/9, tags 60/15
         Response: id 1/8, status 2/6, value 3/15, ttl_ms 4/8, stamp_clock 5/9, stamp_origin 6/7, chunked 7/8, message 8/15, placement 9/9, \
         near_number 20/9, replicated_through 21/9, source_version 22/9, lease 24/9, miss 25/6, expired 26/12, pool_delay_ms 27/6, \
-        cut_off 50/12, tags 60/15, sick_for_ms 75/8, accepts_samples 77/12
+        cut_off 50/12, tags 60/15, sick_for_ms 75/8
         Chunk: id 1/8, response 2/12, bytes 3/15
         Invalidation: stamp_clock 3/9, stamp_origin 4/7, hash 5/9, number 6/9, everything 7/12
         Gossip: kind 1/6, digest 2/9, is_complete 3/12, members 4/16*, sequence 5/8, id_high 6/9, id_low 7/9, incarnation 8/6, step 9/6, \

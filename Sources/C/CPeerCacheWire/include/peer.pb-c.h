@@ -144,11 +144,10 @@ struct  Peercache__Response
   protobuf_c_boolean cut_off;
   ProtobufCBinaryData tags;
   uint64_t sick_for_ms;
-  protobuf_c_boolean accepts_samples;
 };
 #define PEERCACHE__RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__response__descriptor) \
-    , 0, 0, {0,NULL}, 0, 0, 0, 0, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0, 0 }
+    , 0, 0, {0,NULL}, 0, 0, 0, 0, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0 }
 
 
 struct  Peercache__Chunk
