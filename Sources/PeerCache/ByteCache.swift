@@ -70,7 +70,7 @@ package struct ByteCache: Sendable {
     // MARK: Reading
 
     /// Whether the cache was registered with a loader in this process.
-    package var hasLoader: Bool { cache.descriptor.loader != nil }
+    package var hasLoader: Bool { cache.descriptor.hasLoader }
 
     /// The number of reads in this process that returned a miss because the key's owner did not answer.
     package var unansweredReads: Int { cache.statistics.unansweredReads.load(ordering: .relaxed) }

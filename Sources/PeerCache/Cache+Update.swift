@@ -32,7 +32,7 @@ extension Cache {
         return try await self.change(hashedKey.bytes) { found in
             var value = decodeWithoutReload(found, of: hashedKey)
             // The closure sees nil for an undecodable value. Leaving that nil in place must not remove a value that cannot be reloaded.
-            let isRemovable = value != nil || (found != nil && untyped.descriptor.loader != nil)
+            let isRemovable = value != nil || (found != nil && untyped.descriptor.hasLoader)
             let result = try change(&value)
             guard let value else {
                 return (isRemovable ? .write(.tombstone()) : .keep, result)

@@ -298,14 +298,14 @@ extension Cache {
         let key = untyped.descriptor.key(bytes)
         let token = untyped.nearCache.nearToken(key.hash)
         // A load has its own timeout, so the call's deadline applies only without a loader.
-        let deadline = untyped.descriptor.loader == nil ? callDeadline : .distantFuture
+        let deadline = untyped.descriptor.hasLoader ? .distantFuture : callDeadline
         let found = try await Deadline.limit(to: deadline) { try await untyped.client.read(key) }
         guard let found else { return nil }
 
         if let value = value(of: found, key, token: token) {
             return value
         }
-        guard untyped.descriptor.loader != nil else {
+        guard untyped.descriptor.hasLoader else {
             untyped.client.recordUndecodableMiss(key)
             return nil
         }

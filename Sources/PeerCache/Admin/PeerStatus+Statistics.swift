@@ -20,7 +20,7 @@ extension PeerStatus.Cache {
         let delta = totals.since(before)
         let usage = cache.entries.store.usage(of: cache.index)
         let options = cache.descriptor.options
-        let hasLoader = cache.descriptor.loader != nil || totals.loads > 0
+        let hasLoader = cache.descriptor.hasLoader || totals.loads > 0
         let looksCacheOnly = cache.descriptor.keysAreSecret || options.ackedBy > 1
 
         var failure: PeerStatus.LoadFailure?
@@ -28,7 +28,7 @@ extension PeerStatus.Cache {
             failure = PeerStatus.LoadFailure(error, cache, failingFor: failingFor ?? .zero)
         }
 
-        let canServeStale = options.staleFor > .zero && cache.descriptor.loader != nil
+        let canServeStale = options.staleFor > .zero && cache.descriptor.hasLoader
         let softTimeout = canServeStale ? options.softTimeout : nil
         let isUseless = (slowerThanLoaderFor ?? .zero) >= Self.uselessAfter
         let costs = Costs(

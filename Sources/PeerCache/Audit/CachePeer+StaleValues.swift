@@ -26,7 +26,7 @@ extension CachePeer {
         for owner in caches {
             // Prefer the owner's own loader.
             let candidates = [owner] + caches
-            guard let source = candidates.first(where: { $0.name == owner.name && $0.descriptor.loader != nil }) else { continue }
+            guard let source = candidates.first(where: { $0.name == owner.name && $0.descriptor.hasLoader }) else { continue }
 
             let keys = owner.entries.store.cachedKeys(of: owner.index, hashes: 0...UInt32.max).map(owner.descriptor.key)
             for key in keys {

@@ -28,7 +28,7 @@ final class IgnoredSettingsLog: Sendable {
 
         var ignored = Self.differences(requested, existing)
         if isLoaderIgnored {
-            ignored.append(cache.descriptor.loader == nil ? "loader" : "batch")
+            ignored.append(cache.descriptor.hasLoader ? "batch" : "loader")
         }
         let list = ignored.joined(separator: ", ")
         logger.warning(

@@ -8,6 +8,8 @@ package final class CacheDescriptor: Sendable {
     package let secret: HashSecret
     /// The application's loader.
     package let loader: ErasedLoader?
+    /// This is stored, because comparing `loader` with `nil` copies the loader and retains its closures.
+    package let hasLoader: Bool
     /// The error that every operation throws if the cache's registration was invalid.
     package let failure: (any Error)?
 
@@ -48,6 +50,7 @@ package final class CacheDescriptor: Sendable {
         typeFingerprint = definition.types.fingerprint
         secret = definition.secret
         loader = definition.loader
+        hasLoader = definition.loader != nil
         failure = definition.failure
 
         let options = definition.options
@@ -97,7 +100,7 @@ package final class CacheDescriptor: Sendable {
     var hasBackingStore: Bool { backingStoreThreads != nil }
 
     /// Whether the loader or the backing store may have a value that no peer has.
-    var hasDataSource: Bool { loader != nil || hasBackingStore }
+    var hasDataSource: Bool { hasLoader || hasBackingStore }
 
     package func hash(_ key: [UInt8]) -> UInt64 {
         key.withUnsafeBytes { secret.hash($0) }

@@ -29,11 +29,11 @@ extension CacheClient {
             case .cacheable(let value) where value.found.source == .peer && (value.found.ttl == .zero || !value.found.isCacheable):
                 results[index] = .unresolved
             // Only an individual read renews an input.
-            case .cacheable(let value) where cache.loader != nil && recorder.renewal?.applies(to: value.found) == true:
+            case .cacheable(let value) where cache.hasLoader && recorder.renewal?.applies(to: value.found) == true:
                 results[index] = .unresolved
             case .cacheable(let value):
                 recorder.record(keys.hashes[index], in: inputs, value.found)
-            case .absent where cache.loader != nil && !cache.mayServeStale:
+            case .absent where cache.hasLoader && !cache.mayServeStale:
                 recorder.record(keys.hashes[index], in: inputs, nil)
             // The recorder needs the value's tags and TTL, or the TTL of a cached absence, which only an individual read returns.
             case .bytes, .absent, .unresolved:
@@ -44,6 +44,6 @@ extension CacheClient {
 
     /// Returns the deadline of a read that begins now, or `.distantFuture` if the cache has a loader.
     package func readDeadline(keyCount: Int) -> MonotonicTime {
-        cache.loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .distantFuture
+        cache.hasLoader ? .distantFuture : cluster.batchDeadline(keyCount: keyCount)
     }
 }

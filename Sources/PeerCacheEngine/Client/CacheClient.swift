@@ -82,7 +82,7 @@ package final class CacheClient: KeyReader {
             found = try await leaseHolder.load(key, under: lease, rejecting: undecodable)
         }
         statistics.recordRead(key, found?.source ?? .absent, reason)
-        if let recorder, found == nil, cache.loader == nil {
+        if let recorder, found == nil, !cache.hasLoader {
             await recorder.limitToCachedAbsence(of: key, in: inputs)
         }
         recorder?.endRead(of: key.hash, in: inputs, found)

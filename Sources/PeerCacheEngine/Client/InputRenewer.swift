@@ -16,7 +16,7 @@ package final class InputRenewer: Sendable {
 
     /// Returns the value that a build should use for an input. That is `found`, unless a reload is needed and succeeds in time.
     func renewedInput(_ found: FoundValue, of key: HashedKey, for recorder: InputRecorder) async -> FoundValue {
-        guard cache.loader != nil, let renewal = recorder.renewal, renewal.applies(to: found) else { return found }
+        guard cache.hasLoader, let renewal = recorder.renewal, renewal.applies(to: found) else { return found }
         // Race the reload against the build's timeout.
         let hasEnded = await withTaskGroup(of: Bool.self, returning: Bool.self) { group in
             group.addTask {

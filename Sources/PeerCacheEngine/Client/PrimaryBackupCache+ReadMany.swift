@@ -176,7 +176,7 @@ extension PrimaryBackupCache {
     /// Sends one request. If the response has no values, the batch's keys stay unresolved and are later read one by one.
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
     private func send(_ batch: OwnerRequests.Batch, to owner: PeerID) async throws -> Response {
-        let policy = readPolicy(canLoad: cache.loader != nil, cluster.makeDeadline())
+        let policy = readPolicy(canLoad: cache.hasLoader, cluster.makeDeadline())
         let message = cache.message(.getMany(usesNear: cache.usesNear), body: batch.body)
         let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, waiting: policy)
         switch response {
@@ -219,7 +219,7 @@ extension PrimaryBackupCache {
             for item in WireItems(bytes) where item.index < batch.indices.count {
                 let index = batch.indices[batch.indices.startIndex + item.index]
                 guard let range = item.value else {
-                    if item.isUnloaded, cache.loader != nil {
+                    if item.isUnloaded, cache.hasLoader {
                         tally.hasUnloadedKey = true
                     } else {
                         tally.misses += 1

@@ -3,7 +3,7 @@ extension PrimaryBackupCache {
     /// Whether a replica's value, or a miss, is better than waiting for a slow owner. That is not so for values such as sessions.
     var acceptsFallbackReads: Bool {
         guard !Deadline.waitsForSlowOwners else { return false }
-        return cache.loader != nil || (!cache.throwsIfUnreachable && cache.ackedBy == 1)
+        return cache.hasLoader || (!cache.throwsIfUnreachable && cache.ackedBy == 1)
     }
 
     /// Returns how long a read waits for a sick peer.

@@ -83,7 +83,7 @@ package final class PrimaryBackupCache: Consistency {
     }
 
     /// Whether a read throws instead of returning a miss when no replica responds.
-    private var requiresResponse: Bool { cache.throwsIfUnreachable && cache.loader == nil }
+    private var requiresResponse: Bool { cache.throwsIfUnreachable && !cache.hasLoader }
 
     /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered(_ key: HashedKey, after refusal: Refusal?) throws {
@@ -92,7 +92,7 @@ package final class PrimaryBackupCache: Consistency {
             throw EngineError(.peerUnreachable, cluster.explain("Cache \"\(cache.name)\": no replica served the key. \(reason)."))
         }
         inputs.activeRecorder?.distrust()
-        if cache.loader == nil {
+        if !cache.hasLoader {
             statistics.unansweredReads.add(1, ordering: .relaxed)
         }
     }

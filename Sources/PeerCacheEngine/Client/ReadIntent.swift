@@ -35,7 +35,7 @@ package struct ReadIntent: Sendable {
         case .caller:
             self = .getOrLoad
         case .callerIfOwnerCannot:
-            self = cache.loader == nil ? .getOrLoad : .get
+            self = cache.hasLoader ? .get : .getOrLoad
         }
     }
 
@@ -43,7 +43,7 @@ package struct ReadIntent: Sendable {
 
     /// Whether the caller or this peer's loader can load the key.
     package func canLoad(in cache: CacheDescriptor) -> Bool {
-        callerCanLoad || cache.loader != nil
+        callerCanLoad || cache.hasLoader
     }
 
     /// Returns the same read by a caller that has seen `stamp`.
@@ -58,6 +58,6 @@ package struct ReadIntent: Sendable {
         if callerCanLoad {
             return .caller
         }
-        return cache.loader == nil ? .owner : .callerIfOwnerCannot
+        return cache.hasLoader ? .callerIfOwnerCannot : .owner
     }
 }

@@ -238,7 +238,7 @@ package final class SingleFlight: WaitQueue {
     func passOn(leaseOf holder: WaiterID, skipping sickWaiters: Set<WaiterID>) {
         let skipped = state.withLock { state -> [WaiterID]? in
             guard let lease = state.coalescer.lease(of: holder) else { return nil }
-            let beneficiaries = state.coalescer.waiters(for: lease, onlyIfAbleToLoad: cache.loader == nil)
+            let beneficiaries = state.coalescer.waiters(for: lease, onlyIfAbleToLoad: !cache.hasLoader)
             guard !sickWaiters.isSuperset(of: beneficiaries) else { return nil }
             return state.coalescer.waiters(for: lease, onlyIfAbleToLoad: true).filter(sickWaiters.contains)
         }
@@ -366,7 +366,7 @@ package final class SingleFlight: WaitQueue {
 
     private func start(_ lease: Stamp, _ load: @escaping @Sendable (Stamp) async -> LoadResult) {
         // Readers without a loader have no fallback, so their lookup in the tier must not need more than the tier's own threads.
-        let threads = cache.loader == nil ? cache.backingStoreThreads : nil
+        let threads = cache.hasLoader ? nil : cache.backingStoreThreads
         // Start the task under the lock. `finished` takes the same lock, so it cannot run before the task is in `state.tasks`.
         let isStarted = state.withLock { state in
             state.tasks[lease] = tasks.start(on: threads?.executor) {

@@ -36,12 +36,12 @@ package final class SourceLoader: Sendable {
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
     var isReloadable: Bool {
-        cache.loader != nil || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
+        cache.hasLoader || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
     }
 
     /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
     func canLoad(_ lease: Stamp) -> Bool {
-        cache.loader != nil || loads.canGrantLease(lease)
+        cache.hasLoader || loads.canGrantLease(lease)
     }
 
     /// Loads a key from the data source. If a waiting caller can load the key, that caller is asked first. Otherwise, the loader runs.
@@ -58,7 +58,7 @@ package final class SourceLoader: Sendable {
         fill: (Content) async -> Bool
     ) async -> LoadResult? {
         let startedAt = ClusterClock.monotonicNow
-        let hasLoader = cache.loader != nil
+        let hasLoader = cache.hasLoader
         let stamp = stamp ?? lease
         let offersLease = !hasLoader || loads.canGrantLease(lease)
         if offersLease {

@@ -127,7 +127,7 @@ extension OwnerServer {
                     guard cluster.routing.isOwned(key.hash) else { return }
                     let result = try await loadForBatch(key, for: reply, callers: callers)
                     let nearNumber = usesNear ? sharing.share(result, key, with: reply.connection.peer) : nil
-                    items.withLock { $0.append(result, missing[position].index, nearNumber: nearNumber, hasLoader: cache.loader != nil) }
+                    items.withLock { $0.append(result, missing[position].index, nearNumber: nearNumber, hasLoader: cache.hasLoader) }
                 }
             } catch {
                 guard error.coded?.kind == .overloaded else {

@@ -102,7 +102,7 @@ final class OwnerServer: Sendable {
             case .notServing:
                 reply.send(replicator.notOwner(of: key.hash))
             // The backing store has no value either, but the caller may have a loader.
-            case .absent where cache.hasBackingStore && cache.loader == nil && !intent.callerCanLoad:
+            case .absent where cache.hasBackingStore && !cache.hasLoader && !intent.callerCanLoad:
                 reply.send(.noLoader(miss: miss))
             case .value(let loaded) where loaded.isCacheable && loaded.bytes.readableBytes > WireLimits.chunkBytes:
                 responder.respondWithLargeValue(
