@@ -20,8 +20,13 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
 
     @inlinable
     package init(_ initial: consuming Value) {
-        mutex = .allocate(capacity: 1)
-        mutex.initialize(to: pthread_mutex_t())
+        // The value follows the mutex in one allocation, so that using a lock that is not in the CPU's cache costs one miss instead of two.
+        let alignment = max(MemoryLayout<pthread_mutex_t>.alignment, MemoryLayout<Value>.alignment)
+        let valueOffset = (MemoryLayout<pthread_mutex_t>.size + alignment - 1) / alignment * alignment
+        let memory = UnsafeMutableRawPointer.allocate(byteCount: valueOffset + MemoryLayout<Value>.stride, alignment: alignment)
+        mutex = memory.initializeMemory(as: pthread_mutex_t.self, to: pthread_mutex_t())
+        value = (memory + valueOffset).initializeMemory(as: Value.self, to: initial)
+
         var attributes = pthread_mutexattr_t()
         pthread_mutexattr_init(&attributes)
         #if canImport(Glibc)
@@ -30,16 +35,13 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         #endif
         pthread_mutex_init(mutex, &attributes)
         pthread_mutexattr_destroy(&attributes)
-        value = .allocate(capacity: 1)
-        value.initialize(to: initial)
     }
 
     @inlinable
     deinit {
         value.deinitialize(count: 1)
-        value.deallocate()
         pthread_mutex_destroy(mutex)
-        mutex.deallocate()
+        UnsafeMutableRawPointer(mutex).deallocate()
     }
 
     /// Runs `body` with exclusive access to the value. The lock is not recursive.
