@@ -50,8 +50,7 @@ package struct NearLease: Sendable {
         if index == reads.count {
             reads.append(NearRenewal.Reads(cache: cache))
         }
-        WireKeys.append(key, to: &reads[index].keys)
-        reads[index].clocks.append(clock)
+        reads[index].append(key, clock: clock)
         readCount += 1
         keyBytes += key.count
     }

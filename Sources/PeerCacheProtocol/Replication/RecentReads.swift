@@ -16,12 +16,6 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
         package var hashes: [UInt8] = []
     }
 
-    /// Identifies the notice to which a key belongs.
-    private struct Recipient: Hashable {
-        let member: UInt16
-        let cache: CacheIndex
-    }
-
     private static let upperHalfMask: UInt64 = 0xFFFF_FFFF_0000_0000
     private static let indexBits: UInt64 = 12
     static let cellCount = 1 << Int(indexBits)
@@ -65,26 +59,28 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
         let nextMultiplier = multiplier.load(ordering: .relaxed) &* Self.goldenRatio
         multiplier.store(nextMultiplier, ordering: .relaxed)
 
-        var notices: [Notice] = []
-        var positions: [Recipient: Int] = [:]  // Used only for lookups.
+        var hashesByCache = SortedMap<UInt16, [UInt32]>()
         for index in 0..<Self.cellCount where cells[index].load(ordering: .relaxed) != 0 {
             let word = cells[index].exchange(0, ordering: .relaxed)
-            let cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))
-            let upperHash = UInt32(word >> 32)
-            for member in placement.peerIndices(of: Slot(hash: word), copies: copies(cache)) {
-                let replica = placement.members[Int(member)].id
-                guard replica != me else { continue }
+            let cache = UInt16(truncatingIfNeeded: word &- 1)
+            hashesByCache.change(cache, default: []) { $0.append(StoredHash.of(word)) }
+        }
+        return hashesByCache.flatMap { number, hashes in
+            let cache = CacheIndex(number)
+            return Self.notices(of: hashes, in: cache, copies: copies(cache), placement).filter { $0.replica != me }
+        }
+    }
 
-                let recipient = Recipient(member: member, cache: cache)
-                let position = positions[recipient] ?? notices.count
-                if position == notices.count {
-                    positions[recipient] = position
-                    notices.append(Notice(replica: replica, cache: cache))
-                }
-                notices[position].hashes.append(littleEndian: upperHash)
+    /// Returns a notice for each member that stores any of the keys.
+    private static func notices(of hashes: [UInt32], in cache: CacheIndex, copies: Int, _ placement: Placement) -> [Notice] {
+        var notices = placement.members.map { Notice(replica: $0.id, cache: cache) }
+        for hash in hashes {
+            let slot = Slot(hash: StoredHash.widened(hash))
+            for member in placement.peerIndices(of: slot, copies: copies) {
+                notices[Int(member)].hashes.append(littleEndian: hash)
             }
         }
-        return notices
+        return notices.filter { !$0.hashes.isEmpty }
     }
 }
 
@@ -93,9 +89,16 @@ extension ByteStore {
     package func noteReads(_ hashes: UnsafeRawBufferPointer, in cache: CacheIndex) {
         let hashBytes = MemoryLayout<UInt32>.size
         let count = min(hashes.count / hashBytes, RecentReads.cellCount)
-        for position in 0..<count {
+        let keyHashes = (0..<count).map { position in
             let hash = hashes.loadUnaligned(fromByteOffset: position * hashBytes, as: UInt32.self)
-            recordRead(hash: UInt32(littleEndian: hash), in: cache)
+            return StoredHash.widened(UInt32(littleEndian: hash))
+        }
+        for start in stride(from: 0, to: count, by: Self.prefetchBatchSize) {
+            let batch = keyHashes[start...].prefix(Self.prefetchBatchSize)
+            prefetch(batch)
+            for hash in batch {
+                recordRead(hash: StoredHash.of(hash), in: cache)
+            }
         }
     }
 }
