@@ -19,6 +19,7 @@ extension Cache {
         var requested: [Key] = []
         let count = min(keys.underestimatedCount, Self.reservedCapacityMax)
         if near.storesDecodedValues {
+            keys.withContiguousStorageIfAvailable { prefetchNearEntries(of: $0) }
             values.reserveCapacity(count)
         } else {
             requested.reserveCapacity(count)
@@ -53,6 +54,24 @@ extension Cache {
             try checkUnambiguous(of: key, in: values)
         }
         return values
+    }
+
+    /// The number of keys whose near-cache entries are prefetched. It covers a typical page, and bounds the cost of hashing keys twice.
+    @inlinable
+    static var prefetchedKeysMax: Int { 32 }
+
+    /// In a service, most of a near hit's time is spent waiting for memory. This lets the waits for several keys overlap.
+    @inlinable
+    func prefetchNearEntries(of keys: UnsafeBufferPointer<Key>) {
+        let count = min(keys.count, Self.prefetchedKeysMax)
+        withUnsafeTemporaryAllocation(of: UInt64.self, capacity: Self.prefetchedKeysMax) { hashes in
+            for index in 0..<count {
+                hashes[index] = keys[index].withKeyBytes { near.hash($0) }
+            }
+            near.prefetch(UnsafeBufferPointer(rebasing: hashes[..<count]))
+        }
+        // `near` holds raw pointers to objects that only `self` keeps alive.
+        withExtendedLifetime(self) {}
     }
 
     /// Decodes the results of a bulk read into `values`. Returns the keys that have no value, and those that must be read individually.

@@ -1,3 +1,4 @@
+internal import CPeerCacheXXHash
 internal import PeerCacheCore
 internal import Synchronization
 
@@ -15,6 +16,7 @@ struct NearTable {
     static let slotsMin = 32
     private static let headerBytes = 64
     private static let recordBytes = 64
+    private static let cacheLineBytes = 64
     private static let slotBytes = 8
     private static let deadlineBytes = 8
 
@@ -181,6 +183,45 @@ struct NearTable {
                 if record.hash == hash, record.stamp < stamp {
                     return slot.position
                 }
+            }
+            index = self.index(after: index)
+        }
+        return nil
+    }
+
+    // MARK: Prefetching
+
+    func prefetchSlot(of hash: UInt64) {
+        peercache_prefetch(slots + home(of: UInt32(truncatingIfNeeded: hash)))
+    }
+
+    func prefetchRecord(of hash: UInt64) {
+        guard let position = likelyPosition(of: hash) else { return }
+        peercache_prefetch(record(position))
+        peercache_prefetch(referenceBits + position)
+        peercache_prefetch(deadlines + position)
+    }
+
+    /// The object may have been freed, but prefetching an invalid address is harmless.
+    func prefetchObject(of hash: UInt64) {
+        guard let position = likelyPosition(of: hash) else { return }
+        let address = record(position)[NearRecord.Word.object].load(ordering: .relaxed)
+        guard let object = UnsafeRawPointer(bitPattern: UInt(address)) else { return }
+        peercache_prefetch(object)
+        peercache_prefetch(object + Self.cacheLineBytes)
+    }
+
+    /// Returns the position of the first record with the key's tag, without reading any record.
+    private func likelyPosition(of hash: UInt64) -> Int? {
+        let tag = UInt32(truncatingIfNeeded: hash)
+        var index = home(of: tag)
+        for _ in 0..<Self.probesMax {
+            let slot = slot(at: index)
+            if slot.isEmpty {
+                return nil
+            }
+            if slot.tag == tag {
+                return slot.position
             }
             index = self.index(after: index)
         }

@@ -81,6 +81,17 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     }
 
     @usableFromInline
+    package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
+        HashSecret.hash(key, secretAt: secret)
+    }
+
+    /// Loads the entries with these hashes into the CPU's cache.
+    @usableFromInline
+    package func prefetch(_ hashes: UnsafeBufferPointer<UInt64>) {
+        store._withUnsafeGuaranteedRef { $0.prefetch(hashes) }
+    }
+
+    @usableFromInline
     @inline(never)
     package func leave(_ hit: Hit) {
         store._withUnsafeGuaranteedRef { $0.leave(hit.object, readerSlot: hit.readerSlot) }
