@@ -187,7 +187,7 @@ import Testing
         #expect(time.reading(at: .zero).time == Self.wall)
         var newcomer = ClusterTime(now: .zero, wall: Self.wall)
         _ = newcomer.handleHello(from: id, reading: .max, weight: .max, members: 1, at: .zero, wall: { .distantFuture })
-        let reading = newcomer.nextReading(above: .max, at: Self.second(1))
+        let reading = newcomer.reading(at: Self.second(1))
         #expect(reading > .zero)
     }
 }

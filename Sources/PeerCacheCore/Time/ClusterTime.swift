@@ -72,11 +72,6 @@ package struct ClusterTime: Sendable {
         hybridClock.reading(at: time(at: now))
     }
 
-    /// Returns a new reading that is higher than `clock` and all earlier readings of this peer.
-    package mutating func nextReading(above clock: ClockReading, at now: MonotonicTime) -> ClockReading {
-        hybridClock.nextReading(above: clock, at: time(at: now))
-    }
-
     /// Advances the time by the duration of a machine suspension, because the monotonic clock stops while the machine is suspended.
     package mutating func addSuspendedTime(_ suspension: TimeSpan) {
         offset.advance(by: suspension)
