@@ -67,6 +67,7 @@ struct ServiceCommand: ParsableCommand {
             "--turns must be at least 1": (turns ?? 1) >= 1,
             "--turns needs --phases full": turns == nil || phases == Phase.full.rawValue,
             "--seconds must be positive": seconds > 0,
+            "--seconds, --warmup and --pause must be finite": [seconds, warmup ?? 0, pause].allSatisfy(\.isFinite),
             "--instances must be at least 1": instances >= 1,
             "--users must be at least --instances": users >= instances,
             "--products must be at least 1": products >= 1,
@@ -80,8 +81,10 @@ struct ServiceCommand: ParsableCommand {
         guard try memoryMegabytes() >= Self.memoryMegabytesMin else {
             throw ValidationError("--large would leave a peer less than \(Self.memoryMegabytesMin) MiB; use more --products")
         }
-        _ = try chosenSystems()
-        _ = try chosenPhases()
+        let hasFullPhase = try chosenPhases().contains(.full)
+        if try chosenSystems() == [.dictionary], !hasFullPhase {
+            throw ValidationError("`dictionary` runs only the `full` phase; add it to --phases")
+        }
     }
 
     private var name: String { large ? "service.large" : "service" }
