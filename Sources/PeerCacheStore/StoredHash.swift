@@ -17,7 +17,7 @@ package enum StoredHash {
     }
 
     /// Returns a 64-bit hash that has this upper half. Its lower half is zero.
-    static func widened(_ hash: UInt32) -> UInt64 {
+    @inlinable package static func widened(_ hash: UInt32) -> UInt64 {
         UInt64(hash) &<< 32
     }
 

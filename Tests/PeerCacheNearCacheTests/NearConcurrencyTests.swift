@@ -148,6 +148,9 @@ import Testing
                             await Task.yield()
                         }
                         let number = Int.random(in: 0..<keys.count, using: &random)
+                        if reads % 16 == 0 {
+                            [NearFixture.hash(keys[number])].withUnsafeBufferPointer { store.prefetch($0) }
+                        }
                         guard let value = near.get(keys[number]) else { continue }
                         isValid = isValid && value % keys.count == number
                         found += 1
