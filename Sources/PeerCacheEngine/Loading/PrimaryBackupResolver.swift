@@ -121,7 +121,7 @@ final class PrimaryBackupResolver: MissResolver {
         }
         // Near caches may still have an older value, even if this peer has evicted its own copy.
         nearCache.invalidateNearEntries(of: key, below: nearCache.nearInvalidationStamp(key.hash, lease.stamp))
-        replicaWriter.send(content, of: key, stamp: lease.stamp, to: replicaWriter.otherReplicas(key.hash), timing: .deferrable)
+        replicaWriter.send(content, of: key, stamp: lease.stamp, to: replicaWriter.otherReplicas(key.hash))
         if writesBehind {
             backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp)
         }
