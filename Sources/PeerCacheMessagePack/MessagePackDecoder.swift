@@ -140,7 +140,7 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
 
     func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
         // The encoder writes the first three types directly, instead of using their `Codable` conformances.
-        // The arrays are only a shortcut, because `Array.init(from:)` needs a decoder and several generic calls for each element.
+        // The collections are only a shortcut, because their `init(from:)` needs a decoder and several generic calls for each element.
         switch item {
         case .binary(let bytes) where type == Data.self:
             try cast(Data(source.binary(bytes)))
@@ -154,6 +154,8 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
             try cast(array(of: items) { $0.integer(Int.self) })
         case .array(let items) where type == [Double].self:
             try cast(array(of: items) { $0.double })
+        case .map(let items) where type == [String: String].self:
+            try cast(strings(in: items) ?? [String: String](from: self))
         default:
             try Value(from: self)
         }
@@ -172,6 +174,17 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
             let element = source.items[index]
             return try convert(element) ?? Element(from: child(element, at: .index(index - items.range.lowerBound)))
         }
+    }
+
+    /// Returns nil unless all keys and values are strings, and no key is repeated. The keyed container has the rules for other maps.
+    private func strings(in items: MessagePackItem.Extent) -> [String: String]? {
+        var strings: [String: String] = [:]
+        for index in stride(from: items.range.lowerBound, to: items.range.upperBound, by: 2) {
+            guard let key = source.string(source.items[index]), let value = source.string(source.items[index + 1]) else { return nil }
+            let earlierValue = strings.updateValue(value, forKey: key)
+            guard earlierValue == nil else { return nil }
+        }
+        return strings
     }
 
     /// If this were inlined, the caller would look up the metadata of `Value?` for every value that it decodes.

@@ -27,6 +27,22 @@ import Testing
         }
     }
 
+    @Test(arguments: Seeds.sweep(1...3)) func mapsOfStringsDecodeAsInTheReference(seed: UInt64) {
+        print("maps of strings: PEERCACHE_SEED=\(seed)")
+        var random = SeededRandom(seed: seed)
+        // "a", "b", "", two Unicode forms of "é", invalid UTF-8, a number, null and binary data.
+        let items: [[UInt8]] = [
+            [0xa1, 0x61], [0xa1, 0x62], [0xa0], [0xa2, 0xc3, 0xa9], [0xa3, 0x65, 0xcc, 0x81], [0xa1, 0xff], [7], [0xc0], [0xc4, 1, 0x61],
+        ]
+        for _ in 0..<1000 {
+            let count = UInt8.random(in: 0...3, using: &random)
+            let bytes = [0x80 + count] + (0..<2 * count).flatMap { _ in items[Int.random(in: items.indices, using: &random)] }
+            let expected = try? MessagePackOracle.decode([String: String].self, from: bytes)
+            let actual = try? MessagePack.decode([String: String].self, from: bytes)
+            #expect(actual == expected, "\(bytes)")
+        }
+    }
+
     @Test func repeatedKeysThatADictionaryMergesDecodeAsInTheReference() throws {
         // {"1": 7, "01": 8, "1": 9}
         let bytes: [UInt8] = [0x83, 0xa1, 0x31, 7, 0xa2, 0x30, 0x31, 8, 0xa1, 0x31, 9]

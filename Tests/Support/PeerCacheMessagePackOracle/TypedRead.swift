@@ -54,7 +54,7 @@ struct TypedRead: Sendable {
 
     private static let genericTypes: [any (Decodable & Sendable).Type] = [
         String.self, Int?.self, Int64.self, UInt16.self, Data.self, URL.self, [UInt8].self, [String].self, [Int].self, [Double].self,
-        [String?].self, Record.self, SortedEntries<String>.self, SortedEntries<Int>.self,
+        [String?].self, Record.self, SortedEntries<String>.self, SortedEntries<Int>.self, SortedStrings.self,
     ]
 
     private static func genericRead<Value: Decodable & Sendable>(of type: Value.Type) -> TypedRead {
@@ -84,5 +84,14 @@ private struct SortedEntries<Key: Decodable & Hashable & Comparable & Sendable>:
 
     init(from decoder: any Decoder) {
         entries = try? [Key: Double](from: decoder).sorted { $0.key < $1.key }
+    }
+}
+
+/// Asks a container for the dictionary, because the decoder has a shortcut for that type.
+private struct SortedStrings: Decodable {
+    let entries: [(key: String, value: String)]?
+
+    init(from decoder: any Decoder) {
+        entries = try? decoder.singleValueContainer().decode([String: String].self).sorted { $0.key < $1.key }
     }
 }
