@@ -27,6 +27,9 @@ struct ComparisonResult {
         var ratioMin: Double?
         var ratioMax: Double?
         var bar: Double?
+
+        /// The highest value of each system. They may come from different rounds, so there is no ratio.
+        var maximum: Record { Record(metric: metric, value: max ?? value, unit: unit, peer: peer, peerValue: peerMax ?? peerValue) }
     }
 
     private struct MachineLine: Decodable {

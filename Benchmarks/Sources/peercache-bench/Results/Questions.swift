@@ -1,6 +1,13 @@
 /// A section of the results page. It answers one question with a few rows that are selected from the raw results.
 struct Question {
     struct Row {
+        /// How a row sums up its rounds.
+        enum Statistic {
+            case median
+            /// For rare events, whose median is zero. The row has no ratio.
+            case maximum
+        }
+
         var label: String
         /// The name of the comparison in `Benchmarks/run`.
         var comparison: String
@@ -8,13 +15,22 @@ struct Question {
         /// The beginnings of the names of the systems to compare with. A whole name takes precedence.
         var others: [String]
         var isCharted: Bool
+        var statistic: Statistic
 
         /// - Parameter comparison: Needed only if it differs from the first part of the metric's name.
-        init(_ label: String, _ metric: String, in comparison: String? = nil, against others: [String] = [], isCharted: Bool = false) {
+        init(
+            _ label: String,
+            _ metric: String,
+            in comparison: String? = nil,
+            against others: [String] = [],
+            isCharted: Bool = false,
+            showing statistic: Statistic = .median
+        ) {
             self.label = label
             self.metric = metric
             self.others = others
             self.isCharted = isCharted
+            self.statistic = statistic
             self.comparison = comparison ?? String(metric.prefix { $0 != "." })
         }
     }
@@ -47,7 +63,7 @@ extension Question {
         chart: "service",
         rows: shopRows("Full load", "service.full", in: "service") + shopRows("Rolling deploy", "service.deploy", in: "service") + [
             Row("Rolling deploy: duration", "service.deploy.duration", against: shops),
-            Row("Rolling deploy: failed requests", "service.deploy.failed", against: shops),
+            Row("Rolling deploy: failed requests in the worst round", "service.deploy.failed", against: shops, showing: .maximum),
             Row("Rolling deploy: peak memory of an instance", "service.deploy.peak", against: ["recommended"]),
             Row("At 1,000 requests per second: median latency", "service.paced.p50", against: shops),
             Row("At 1,000 requests per second: p99 latency", "service.paced.p99", against: shops),
@@ -72,9 +88,9 @@ extension Question {
             Row("\(title): median latency", "\(phase).p50", in: comparison, against: shops),
             Row("\(title): p99 latency", "\(phase).p99", in: comparison, against: shops, isCharted: true),
             Row("\(title): CPU per request", "\(phase).cpu", in: comparison, against: shops, isCharted: true),
-            Row("\(title): memory of all processes", "\(phase).memory", in: comparison, against: shops),
+            Row("\(title): memory of all processes at the end", "\(phase).memory", in: comparison, against: shops),
             Row("\(title): database queries", "\(phase).queries", in: comparison, against: shops),
-            Row("\(title): stale reads", "\(phase).stale", in: comparison, against: shops),
+            Row("\(title): stale reads in the worst round", "\(phase).stale", in: comparison, against: shops, showing: .maximum),
         ]
     }
 

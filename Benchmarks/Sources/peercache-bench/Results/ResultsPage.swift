@@ -12,7 +12,10 @@ struct ResultsPage {
     /// Returns the rows that have been measured. A system that was not installed is left out.
     func answers(to question: Question) -> [Answer] {
         question.rows.compactMap { row in
-            let records = results.first { $0.heading.comparison == row.comparison }?.records.filter { $0.metric == row.metric } ?? []
+            var records = results.first { $0.heading.comparison == row.comparison }?.records.filter { $0.metric == row.metric } ?? []
+            if row.statistic == .maximum {
+                records = records.map(\.maximum)
+            }
             let others = row.others.compactMap { name in
                 records.first { $0.peer == name } ?? records.first { $0.peer?.hasPrefix(name) == true }
             }
