@@ -1,5 +1,6 @@
 import PeerCacheMessagePack
 import PeerCacheMessagePackOracle
+import PeerCacheTestTools
 import PeerCacheTestTraits
 import PeerCacheWireSamples
 import Testing
