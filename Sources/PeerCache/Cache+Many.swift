@@ -60,9 +60,11 @@ extension Cache {
     @inlinable
     static var prefetchedKeysMax: Int { 32 }
 
-    /// In a service, most of a near hit's time is spent waiting for memory. This lets the waits for several keys overlap.
+    /// Prefetches the keys' near-cache entries. In a service, a near hit mostly waits for memory, and this lets those waits overlap.
     @inlinable
     func prefetchNearEntries(of keys: UnsafeBufferPointer<Key>) {
+        guard keys.count > 1, !NearReader.isBypassed else { return }
+        let near = near
         let count = min(keys.count, Self.prefetchedKeysMax)
         withUnsafeTemporaryAllocation(of: UInt64.self, capacity: Self.prefetchedKeysMax) { hashes in
             for index in 0..<count {

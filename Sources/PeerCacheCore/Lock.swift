@@ -20,7 +20,7 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
 
     @inlinable
     package init(_ initial: consuming Value) {
-        // The value follows the mutex in one allocation, so that using a lock that is not in the CPU's cache costs one miss instead of two.
+        // The value follows the mutex in one allocation, which often saves a miss in the CPU's cache.
         let alignment = max(MemoryLayout<pthread_mutex_t>.alignment, MemoryLayout<Value>.alignment)
         let valueOffset = (MemoryLayout<pthread_mutex_t>.size + alignment - 1) / alignment * alignment
         let memory = UnsafeMutableRawPointer.allocate(byteCount: valueOffset + MemoryLayout<Value>.stride, alignment: alignment)

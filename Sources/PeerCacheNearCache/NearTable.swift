@@ -195,6 +195,7 @@ struct NearTable {
         peercache_prefetch(slots + home(of: UInt32(truncatingIfNeeded: hash)))
     }
 
+    /// This includes the deadline, which a read needs if it has to extend the entry.
     func prefetchRecord(of hash: UInt64) {
         guard let position = likelyPosition(of: hash) else { return }
         peercache_prefetch(record(position))

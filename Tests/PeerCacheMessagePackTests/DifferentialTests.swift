@@ -37,7 +37,11 @@ import Testing
         ]
         for _ in 0..<1000 {
             let count = UInt8.random(in: 0...3, using: &random)
-            let bytes = [0x80 + count] + (0..<2 * count).flatMap { _ in items[Int.random(in: items.indices, using: &random)] }
+            // A large map is searched with a hash table.
+            let padding: UInt8 = Bool.random(using: &random) ? 24 : 0
+            var bytes: [UInt8] = [0xde, 0, count + padding]
+            bytes += (0..<padding).flatMap { [0xa1, 0x41 + $0, 0xa0] as [UInt8] }
+            bytes += (0..<2 * count).flatMap { _ in items[Int.random(in: items.indices, using: &random)] }
             let expected = try? MessagePackOracle.decode([String: String].self, from: bytes)
             let actual = try? MessagePack.decode([String: String].self, from: bytes)
             #expect(actual == expected, "\(bytes)")

@@ -67,16 +67,16 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
         }
         return hashesByCache.flatMap { number, hashes in
             let cache = CacheIndex(number)
-            return Self.notices(of: hashes, in: cache, copies: copies(cache), placement).filter { $0.replica != me }
+            return Self.notices(of: hashes, in: cache, copies: copies(cache), placement, me: me)
         }
     }
 
-    /// Returns a notice for each member that stores any of the keys.
-    private static func notices(of hashes: [UInt32], in cache: CacheIndex, copies: Int, _ placement: Placement) -> [Notice] {
+    /// Returns a notice for each other member that stores any of the keys.
+    private static func notices(of hashes: [UInt32], in cache: CacheIndex, copies: Int, _ placement: Placement, me: PeerID) -> [Notice] {
         var notices = placement.members.map { Notice(replica: $0.id, cache: cache) }
         for hash in hashes {
             let slot = Slot(hash: StoredHash.widened(hash))
-            for member in placement.peerIndices(of: slot, copies: copies) {
+            for member in placement.peerIndices(of: slot, copies: copies) where notices[Int(member)].replica != me {
                 notices[Int(member)].hashes.append(littleEndian: hash)
             }
         }
@@ -95,7 +95,7 @@ extension ByteStore {
         }
         for start in stride(from: 0, to: count, by: Self.prefetchBatchSize) {
             let batch = keyHashes[start...].prefix(Self.prefetchBatchSize)
-            prefetch(batch)
+            prefetch(batch, includingValues: false)
             for hash in batch {
                 recordRead(hash: StoredHash.of(hash), in: cache)
             }

@@ -7,7 +7,7 @@ extension ByteStore {
     /// Prefetches the memory needed to read these keys: first all index lines, then all entries, then all keys and values. The CPU's cache
     /// misses then overlap instead of adding up. This runs in O(keys), takes no lock and changes nothing.
     /// - Parameter hashes: The hashes of the keys, ideally ``prefetchBatchSize`` at a time.
-    package func prefetch(_ hashes: ArraySlice<UInt64>) {
+    package func prefetch(_ hashes: ArraySlice<UInt64>, includingValues: Bool = true) {
         withUnsafeTemporaryAllocation(of: Int.self, capacity: hashes.count) { offsets in
             for (position, hash) in zip(offsets.indices, hashes) {
                 offsets[position] = reader.prefetchLine(hash)
@@ -15,6 +15,7 @@ extension ByteStore {
             for (position, hash) in zip(offsets.indices, hashes) {
                 offsets[position] = reader.prefetchEntry(hash, line: offsets[position])
             }
+            guard includingValues else { return }
             for offset in offsets {
                 reader.prefetchBytes(entry: offset)
             }
