@@ -251,11 +251,15 @@ extension GossipMachine {
         return min(protocolErrorBackoffMax, link.protocolErrorBackoff * 2)
     }
 
-    /// Handles the end of a connection that this peer closed. The remote peer may have sent a `leaving` goodbye at the same moment. If so,
-    /// the remote peer is still marked as `left`.
+    /// Handles the end of a connection that this peer closed.
     private mutating func handleLocalClose(_ id: ConnectionID, outcome: ConnectionOutcome) {
-        guard outcome == .closedByPeer(.leaving) else { return }
         guard let closed = recentlyClosed.last(where: { $0.id == id }), let member = presentMember(closed.peer) else { return }
-        declareLeft(member)
+        if outcome == .closedByPeer(.leaving) {
+            // The remote peer has sent its goodbye at the same moment.
+            declareLeft(member)
+        } else if isConnected(to: closed.peer) {
+            // A sync may have ended with the replaced connection. A joiner needs its first sync before it decides to take over its slots.
+            sendDigest(to: closed.peer)
+        }
     }
 }

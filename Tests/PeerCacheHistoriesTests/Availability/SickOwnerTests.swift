@@ -69,6 +69,22 @@ import Testing
         }
     }
 
+    /// A restart with a high ID closes the connections of its first syncs as duplicates.
+    @Test func everyRestartLearnsOfTheEarlierCrashes() async throws {
+        try await ServiceCluster.run { cluster in
+            let port = cluster.victim.port
+            for restart in 1...30 {
+                cluster.kill(cluster.victim)
+                try await ClusterClock.sleep(for: .seconds(1))
+                let restarted = try await cluster.startInstance(port: port)
+                try await ClusterClock.sleep(for: .milliseconds(500))
+                if restart > 1 {
+                    try #require(!restarted.peer.ownsSlots, "restart \(restart)")
+                }
+            }
+        }
+    }
+
     @Test func crashLoopDoesNotMoveOwnershipAtEveryRestart() async throws {
         try await ServiceCluster.run { cluster in
             let port = cluster.victim.port
