@@ -12,7 +12,7 @@ import Testing
 @testable import PeerCacheTestSupport
 
 /// Tests that a response cache says why it does not cache a response.
-@Suite(.parallel, .timeLimit(.minutes(2))) struct BypassReasonTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct BypassReasonTests {
     private let log = RecordedLog()
 
     private var warningCount: Int { log.lines.filter { $0.hasPrefix("warning Response is not cached") }.count }
