@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 @Suite(.parallel, .timeLimit(.minutes(2))) struct ReplicationTrackerTests {
     /// The tracker polls the replicas to find out which writes they have. Here, a poll starts while a write is waiting for its first
     /// acknowledgement. The write must not count as fully replicated until the second replica has responded.
-    @Test func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
+    @Test(.realTime) func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
             let stamp = Lock(Stamp.zero)
