@@ -258,7 +258,7 @@ extension GossipMachine {
             // The remote peer has sent its goodbye at the same moment.
             declareLeft(member)
         } else if isConnected(to: closed.peer) {
-            // A sync may have ended with the replaced connection. A joiner needs its first sync before it decides to take over its slots.
+            // Closing the connection may have interrupted a sync. A joiner needs its first sync before it decides to take over its slots.
             sendDigest(to: closed.peer)
         }
     }
