@@ -1,7 +1,8 @@
 internal import CPeerCacheXXHash
 
 extension ByteStore {
-    /// The best batch size for ``prefetch(_:includingValues:)``. The data of this many keys fits into the L1 cache, and their offsets fit on the stack.
+    /// The best batch size for ``prefetch(_:includingValues:)``. The data of this many keys fits into the L1 cache,
+    /// and their offsets fit on the stack.
     package static let prefetchBatchSize = 32
 
     /// Prefetches the memory needed to read these keys: first all index lines, then all entries, then all keys and values. The CPU's cache
