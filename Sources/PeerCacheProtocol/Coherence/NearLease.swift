@@ -50,7 +50,8 @@ package struct NearLease: Sendable {
         if index == reads.count {
             reads.append(NearRenewal.Reads(cache: cache))
         }
-        reads[index].append(key, clock: clock)
+        WireKeys.append(key, to: &reads[index].keys)
+        reads[index].clocks.append(clock)
         readCount += 1
         keyBytes += key.count
     }

@@ -12,19 +12,6 @@ package struct NearRenewal: Hashable, Sendable {
         /// For each key, the clock reading in the stamp of the reader's entry.
         package var clocks: [ClockReading] = []
 
-        /// The initial capacities, which save a busy reader from growing both arrays about seven times for every renewal.
-        private static let reservedReads = 64
-        private static let reservedKeyBytes = 768
-
-        mutating func append(_ key: UnsafeRawBufferPointer, clock: ClockReading) {
-            if clocks.isEmpty {
-                keys.reserveCapacity(Self.reservedKeyBytes)
-                clocks.reserveCapacity(Self.reservedReads)
-            }
-            WireKeys.append(key, to: &keys)
-            clocks.append(clock)
-        }
-
         /// Calls `body` with each key and its clock reading.
         package func forEach(_ body: (_ key: UnsafeRawBufferPointer, _ clock: ClockReading) -> Void) {
             keys.withUnsafeBytes { bytes in
