@@ -63,7 +63,6 @@ extension Question {
         chart: "service",
         rows: shopRows("Full load", "service.full", in: "service") + shopRows("Rolling deploy", "service.deploy", in: "service") + [
             Row("Rolling deploy: duration", "service.deploy.duration", against: shops),
-            Row("Rolling deploy: failed requests in the worst round", "service.deploy.failed", against: shops, showing: .maximum),
             Row("Rolling deploy: peak memory of an instance", "service.deploy.peak", against: ["recommended"]),
             Row("At 1,000 requests per second: median latency", "service.paced.p50", against: shops),
             Row("At 1,000 requests per second: p99 latency", "service.paced.p99", against: shops),
@@ -91,6 +90,7 @@ extension Question {
             Row("\(title): memory of all processes at the end", "\(phase).memory", in: comparison, against: shops),
             Row("\(title): database queries", "\(phase).queries", in: comparison, against: shops),
             Row("\(title): stale reads in the worst round", "\(phase).stale", in: comparison, against: shops, showing: .maximum),
+            Row("\(title): failed requests in the worst round", "\(phase).failed", in: comparison, against: shops, showing: .maximum),
         ]
     }
 

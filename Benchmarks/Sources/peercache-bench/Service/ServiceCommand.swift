@@ -215,8 +215,9 @@ struct ServiceCommand: ParsableCommand {
 
         let count = Double(result.operations)
         let cpu = Double(after.cpuNanoseconds - before.cpuNanoseconds) / 1000 / count
+        let failed = Figure(metric: "\(phase).failed", value: Double(failures), unit: "requests")
         if phase == .read {
-            return [Figure(metric: "read.cpu", value: cpu / Self.readsPerRequest, unit: "µs")]
+            return [Figure(metric: "read.cpu", value: cpu / Self.readsPerRequest, unit: "µs"), failed]
         }
         return [
             Figure(metric: "\(phase).duration", value: count / result.throughput, unit: "s"),
@@ -227,7 +228,7 @@ struct ServiceCommand: ParsableCommand {
             Figure(metric: "\(phase).memory", value: Double(deployment.residentBytes) / Double(1 << 20), unit: "MiB"),
             Figure(metric: "\(phase).queries", value: Double(after.queries - before.queries) * 1000 / count, unit: "per 1000"),
             Figure(metric: "\(phase).stale", value: Double(after.staleReads - before.staleReads) * 1e6 / count, unit: "per million"),
-            Figure(metric: "\(phase).failed", value: Double(failures), unit: "requests"),
+            failed,
         ]
     }
 
