@@ -10,7 +10,7 @@ package struct OwnershipMachine: Sendable {
         case stepBack(backoff: TimeSpan)
         /// Copy the slots that this peer holds in the placement of these owners.
         case copyAhead(owners: [MemberRecord])
-        /// Free the copied slots, because the peer has fallen sick again.
+        /// Free the copied slots, because the peer has fallen sick again or has learnt that it is in a crash loop.
         case stopCopying
         case takeWeight(Reason)
     }
@@ -33,7 +33,7 @@ package struct OwnershipMachine: Sendable {
 
     private enum Phase: Sendable {
         /// The search has ended. The peer waits for the whole member table, and for the backoff of a crash loop.
-        case joining(since: MonotonicTime)
+        case joining
         case copying(CopyProgress)
         case owning(since: MonotonicTime)
         case standingBack(healthySince: MonotonicTime)
@@ -54,12 +54,14 @@ package struct OwnershipMachine: Sendable {
     private var phase = Phase.owning(since: .distantPast)
     /// How long this peer has to be healthy after it last stepped back.
     private var backoff = TimeSpan.zero
+    private var joinedAt = MonotonicTime.distantPast
 
     package init() {}
 
     /// Creates the machine of a peer that has started without its weight, and has just finished searching for its cluster.
     package init(joiningAt now: MonotonicTime) {
-        phase = .joining(since: now)
+        phase = .joining
+        joinedAt = now
     }
 
     package var hasSteppedBack: Bool { backoff > .zero }
@@ -77,8 +79,8 @@ package struct OwnershipMachine: Sendable {
     /// Call this regularly, and when the member list changes.
     package mutating func step(_ situation: OwnershipSituation, now: MonotonicTime) -> Effect? {
         switch phase {
-        case .joining(let since):
-            join(situation, waitedFor: now - since, now: now)
+        case .joining:
+            join(situation, now: now)
         case .copying(let progress):
             continueCopying(situation, after: progress, now: now)
         case .owning(let since):
@@ -95,17 +97,22 @@ package struct OwnershipMachine: Sendable {
 
     // MARK: Copying first
 
-    private mutating func join(_ situation: OwnershipSituation, waitedFor: TimeSpan, now: MonotonicTime) -> Effect? {
-        if waitedFor < Self.memberTableDelay, situation.hasEstablishedOwner, !situation.hasOwnerOfOlderVersion {
+    private mutating func join(_ situation: OwnershipSituation, now: MonotonicTime) -> Effect? {
+        if now - joinedAt < Self.memberTableDelay, situation.hasEstablishedOwner, !situation.hasOwnerOfOlderVersion {
             return nil
         }
         if let reason = reasonToSkipCopying(situation) {
             return takeWeight(reason, now: now)
         }
+        guard !isInCrashBackoff(situation, now: now) else { return nil }
+        return startCopying(situation, now: now)
+    }
+
+    private func isInCrashBackoff(_ situation: OwnershipSituation, now: MonotonicTime) -> Bool {
+        guard !hasSteppedBack, !situation.hasTooFewOwners else { return false }
         let repeatedCrashes = max(0, situation.recentCrashCount - 1)
         let crashBackoff = min(Self.crashBackoffStep * repeatedCrashes, Self.crashBackoffMax)
-        guard waitedFor >= crashBackoff || situation.hasTooFewOwners else { return nil }
-        return startCopying(situation, now: now)
+        return now - joinedAt < crashBackoff
     }
 
     private func reasonToSkipCopying(_ situation: OwnershipSituation) -> Reason? {
@@ -130,6 +137,11 @@ package struct OwnershipMachine: Sendable {
         }
         if hasSteppedBack, situation.isSick || !situation.holdsLease {
             phase = .standingBack(healthySince: now)
+            return .stopCopying
+        }
+        // The member table, which lists the crashes, may have arrived after the copying began.
+        if isInCrashBackoff(situation, now: now) {
+            phase = .joining
             return .stopCopying
         }
         var progress = previous

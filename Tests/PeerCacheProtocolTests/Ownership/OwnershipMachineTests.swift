@@ -106,6 +106,19 @@ import Testing
         #expect(machine.isCopying)
     }
 
+    @Test func crashesThatAJoinerLearnsOfWhileCopyingDelayIt() {
+        var machine = OwnershipMachine(joiningAt: .zero)
+        _ = machine.step(joining(), now: second(1))
+        #expect(machine.isCopying)
+
+        var informed = joining(crashes: 2)
+        informed.slotsToCopy = 0
+        #expect(machine.step(informed, now: second(2)) == .stopCopying)
+        #expect(machine.step(informed, now: second(4)) == nil)
+        _ = machine.step(informed, now: second(5))
+        #expect(machine.step(informed, now: second(6)) == .takeWeight(.ready))
+    }
+
     @Test func memberThatWithholdsItsWeightIsAVoter() {
         let view = situation { $0[1].record.weight = 0 }.view
         var lease = OwnershipLease(me: view.me, duration: .seconds(3), writeDuration: .seconds(1), isolationTimeout: .seconds(30))
