@@ -119,6 +119,15 @@ import Testing
         #expect(machine.step(informed, now: second(6)) == .takeWeight(.ready))
     }
 
+    @Test func crashesDoNotDelayAJoinerWhileOwnersAreTooFew() {
+        var machine = OwnershipMachine(joiningAt: .zero)
+        var needed = joining(crashes: 2)
+        needed.copies = 3
+        needed.slotsToCopy = 0
+        _ = machine.step(needed, now: second(1))
+        #expect(machine.step(needed, now: second(2)) == .takeWeight(.ready))
+    }
+
     @Test func memberThatWithholdsItsWeightIsAVoter() {
         let view = situation { $0[1].record.weight = 0 }.view
         var lease = OwnershipLease(me: view.me, duration: .seconds(3), writeDuration: .seconds(1), isolationTimeout: .seconds(30))
