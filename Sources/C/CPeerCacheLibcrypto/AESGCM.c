@@ -48,7 +48,7 @@ typedef struct {
 // `peercache_aes_gcm_load` writes these variables once.
 #define DECLARE(number, result, name, parameters) static result(*name) parameters;
 FUNCTIONS(DECLARE)
-static void *provider;
+static void *provider_context;
 
 // An algorithm's names are separated by colons.
 static bool has_name(const Algorithm *algorithm, const char *wanted) {
@@ -68,7 +68,7 @@ static const Function *find_function(const Algorithm *algorithm, int number) {
     return function;
 }
 
-bool peercache_aes_gcm_load(const void *algorithms, void *provider_context) {
+bool peercache_aes_gcm_load(const void *algorithms, void *context) {
     const Algorithm *algorithm = algorithms;
     while (algorithm->names && !has_name(algorithm, "AES-256-GCM")) algorithm++;
     if (!algorithm->names) return false;
@@ -76,7 +76,7 @@ bool peercache_aes_gcm_load(const void *algorithms, void *provider_context) {
     name = (result(*) parameters)find_function(algorithm, number)->address; \
     if (!name) return false;
     FUNCTIONS(FIND)
-    provider = provider_context;
+    provider_context = context;
     return true;
 }
 
@@ -87,7 +87,7 @@ static bool set_key(void *cipher, const void *key, bool encrypts) {
 
 void *peercache_aes_gcm_new(const void *key, bool encrypts) {
     if (peercache_libcrypto_problem()) return NULL;
-    void *cipher = cipher_newctx(provider);
+    void *cipher = cipher_newctx(provider_context);
     if (peercache_checked(cipher && set_key(cipher, key, encrypts))) return cipher;
     peercache_aes_gcm_free(cipher);
     return NULL;

@@ -41,6 +41,7 @@ static char problem[256];
 static void *context;
 
 static bool load_cipher(const void *provider) {
+    // The default provider is never unloaded and its table of ciphers is static, so its functions can be kept.
     int must_not_cache = 0;
     const void *algorithms = OSSL_PROVIDER_query_operation(provider, OPERATION_CIPHER, &must_not_cache);
     return algorithms && peercache_aes_gcm_load(algorithms, OSSL_PROVIDER_get0_provider_ctx(provider));

@@ -7,6 +7,6 @@
 bool peercache_checked(bool succeeded);
 
 /// Finds AES-256-GCM among the ciphers of a provider that stays loaded. It must be called once, before any cipher is created.
-bool peercache_aes_gcm_load(const void *algorithms, void *provider_context);
+bool peercache_aes_gcm_load(const void *algorithms, void *context);
 
 #endif
