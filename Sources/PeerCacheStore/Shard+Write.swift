@@ -9,6 +9,15 @@ extension Shard {
     /// The maximum number of timer wheel entries that a writer examines to find them.
     private static let expiryScansPerWrite = 64
 
+    /// Where a write can put its key and value.
+    private enum Room {
+        case unavailable
+        /// The memory of the ``PendingWrite``.
+        case allocated
+        /// The chunk of the entry that the write replaces.
+        case inPlace
+    }
+
     /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, and then stores the new entry.
     ///
     /// A new stamp is created only after the allocation, because allocating may release the lock. If the stamp came first, two writers of a
@@ -41,7 +50,10 @@ extension Shard {
             return .done(.notReplica, .zero)
         }
         slots.prefetchWatermark(request.id.bucket)  // A new key needs the watermark. Load it while the index is searched.
-        now = request.now
+        // Storing even an unchanged time would take the cache line away from the other cores.
+        if now != request.now {
+            now = request.now
+        }
         if wheel.isBehind(request.now) {
             _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: Self.expiryScansPerWrite)
         }
@@ -53,15 +65,18 @@ extension Shard {
         }
 
         // A write that finds no room still needs a stamp, because discarding it removes the key's old value and raises the watermark.
-        var hasRoom = false
+        var room = Room.unavailable
         var isStorable = isWithinSizeLimits(request)
         if isStorable {
             isStorable = makeQuotaRoom(request, sparing: existing)
         }
-        if isStorable, !request.isExpiredForAnyStamp {
+        let needsRoom = isStorable && !request.isExpiredForAnyStamp
+        if needsRoom, fitsInPlace(request, existing: existing) {
+            room = .inPlace
+        } else if needsRoom {
             switch makeRoom(request, &existing, &pending, strategy: strategy) {
             case .ready:
-                hasRoom = true
+                room = .allocated
             case .noRoom:
                 break
             case .interrupted(let step):
@@ -76,7 +91,7 @@ extension Shard {
         if stamp == nil, let rejected = rejection(request, stamp: writeStamp, existing: existing, isNewStamp: true) {
             return .done(rejected, writeStamp)
         }
-        return commit(request, stamp: writeStamp, existing: existing, hasRoom: hasRoom, &pending)
+        return commit(request, stamp: writeStamp, existing: existing, room: room, &pending)
     }
 
     /// Completes a write whose stamp has been accepted, by either storing or discarding it.
@@ -84,7 +99,7 @@ extension Shard {
         _ request: WriteRequest,
         stamp writeStamp: Stamp,
         existing: UInt32,
-        hasRoom: Bool,
+        room: Room,
         _ pending: inout PendingWrite
     ) -> WriteStep {
         // In a versioned cache, a tombstone without a source version would be useless, because any versioned write could replace it. So
@@ -100,7 +115,7 @@ extension Shard {
             return .done(request.isExplicit ? .stored : .discarded, writeStamp)
         }
         let lifetime = request.expiry(writeStamp)
-        guard hasRoom, !lifetime.isExpired else {
+        guard room != .unavailable, !lifetime.isExpired else {
             let cause: RemovalCause =
                 if request.isTombstone {
                     .removed
@@ -112,7 +127,11 @@ extension Shard {
             return discard(request, stamp: writeStamp, existing: existing, cause: cause)
         }
 
-        store(request, stamp: writeStamp, expiry: lifetime.tick, existing: existing, &pending)
+        if room == .inPlace {
+            storeInPlace(request, stamp: writeStamp, expiry: lifetime.tick, existing: existing)
+        } else {
+            store(request, stamp: writeStamp, expiry: lifetime.tick, existing: existing, &pending)
+        }
         publishAge()
         return .done(.stored, writeStamp)
     }

@@ -33,6 +33,32 @@ import Testing
         #expect(store.checkInvariants() == nil)
     }
 
+    /// All values have one size class, so each write changes the very chunk that the reader is copying.
+    @Test func readsAreNeverTornByWritesInPlace() async throws {
+        let fixture = try StoreFixture()
+        let key = fixture.key("a")
+        let steps = 30_000
+        fixture.apply(key, StoreFixture.stamp(0), bytes: 240)
+        await withTaskGroup(of: Void.self) { group in
+            group.addTask {
+                for step in 1...steps {
+                    fixture.apply(key, StoreFixture.stamp(step), bytes: 240 + step % 8)
+                }
+            }
+            group.addTask {
+                let wholeReads = (0..<steps).count { _ in
+                    let isWhole = fixture.store.withValue(key.id, key.bytes, now: StoreFixture.now) { info, value in
+                        let expected = UInt8(truncatingIfNeeded: info.stamp.time.milliseconds)
+                        let length = 240 + Int(expected) % 8
+                        return value.withUnsafeBytes { $0.count == length && $0.first == expected && $0.last == expected }
+                    }
+                    return isWhole == true
+                }
+                #expect(wholeReads == steps)
+            }
+        }
+    }
+
     /// If a value is longer than the `upTo` limit, the closure receives the value's length but not its bytes.
     @Test(arguments: [10, 1500, 70_000, 150_000]) func visitOmitsBytesOfValuesAboveLimit(byteCount: Int) throws {
         let fixture = try StoreFixture()

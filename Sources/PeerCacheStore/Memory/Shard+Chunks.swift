@@ -117,17 +117,22 @@ extension Shard {
     /// Writes the key and value into the pending chunks. The index does not point to them yet, but a stale reader may still read them.
     func fill(_ pending: PendingWrite, _ request: WriteRequest) {
         let layout = request.layout
-        guard layout.isChain else {
-            var writer = WordWriter(slab.address(pending.chunk), head: UInt64(request.key.count), headBytes: ChunkLayout.headerBytes)
-            writer.append(request.key)
-            if !request.tags.isEmpty {
-                writer.append(request.tags)
-            }
-            writer.append(request.value)
-            writer.finish()
-            return
+        if layout.isChain {
+            fillChain(pending, request, layout)
+        } else {
+            fill(singleChunk: pending.chunk, request)
         }
-        fillChain(pending, request, layout)
+    }
+
+    /// Writes the key and value into one chunk. If the index leads to that chunk, call this inside ``SeqLock/write(_:)``.
+    func fill(singleChunk chunk: UInt32, _ request: WriteRequest) {
+        var writer = WordWriter(slab.address(chunk), head: UInt64(request.key.count), headBytes: ChunkLayout.headerBytes)
+        writer.append(request.key)
+        if !request.tags.isEmpty {
+            writer.append(request.tags)
+        }
+        writer.append(request.value)
+        writer.finish()
     }
 
     private func fillChain(_ pending: PendingWrite, _ request: WriteRequest, _ layout: ChunkLayout) {

@@ -85,16 +85,23 @@ struct TinyLFU: ~Copyable {
 
     mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: some PolicyEntries) {
         let difference = entries.cost(handle) &- costBefore
+        // Storing even an unchanged cost would take the lists' cache lines away from the other cores.
+        if difference != 0 {
+            costChanged(of: handle, by: difference, entries)
+        }
+        if explicit, entries.queue(handle) == window.queue {
+            entries.setState(handle, PolicyState.admitted, mask: PolicyState.admitted)
+        }
+        hit(handle, entries)
+    }
+
+    private mutating func costChanged(of handle: UInt32, by difference: Int, _ entries: some PolicyEntries) {
         if entries.queue(handle) == window.queue {
             window.costChanged(by: difference)
-            if explicit {
-                entries.setState(handle, PolicyState.admitted, mask: PolicyState.admitted)
-            }
         } else {
             main.costChanged(by: difference)
         }
         capacity = max(capacity, cost)
-        hit(handle, entries)
     }
 
     mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
