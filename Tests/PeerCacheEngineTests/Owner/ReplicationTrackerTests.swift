@@ -57,6 +57,8 @@ import PeerCacheTestTraits
                 let hash = { (key: Int) in cache.untyped.descriptor.hash(key.keyBytes) }
                 let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
                 try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }
+                // The journal replays all its entries when it notices a new lease generation, so let it notice the first one now.
+                peer.engine.writes.journal.replayOrphanedWrites()
                 // An unfinished write keeps the tracker from reporting progress.
                 let bufferIndex = peer.engine.writes.replication.beginWrite()
                 try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "v") }))
