@@ -114,10 +114,10 @@ package final class TestRuntime: Sendable {
         self.wallStartNanoseconds = wallStartNanoseconds
     }
 
-    /// Runs `body`, and every task that it starts, on a new runtime.
-    package static func run(_ body: @Sendable () async throws -> Void) async throws {
+    /// Runs `body`, and every task that it starts, on a new runtime whose wall clock starts at the real time.
+    package static func runTest(seed: UInt64, _ body: @Sendable () async throws -> Void) async throws {
         let now = Int64(ClusterClock.wallNow.milliseconds) * 1_000_000
-        try await TestRuntime(seed: PeerRandom.number(), wallStartNanoseconds: now, yieldsToOtherThreads: true).run(body)
+        try await TestRuntime(seed: seed, wallStartNanoseconds: now, yieldsToOtherThreads: true).run(body)
     }
 
     /// Runs `body` on a new runtime whose behavior depends only on `seed`.
@@ -125,11 +125,7 @@ package final class TestRuntime: Sendable {
     /// The order of a dictionary differs between processes unless `SWIFT_DETERMINISTIC_HASHING` is set, so a replay needs that variable.
     package static func run(seed: UInt64, _ body: @Sendable (TestRuntime) async throws -> Void) async throws {
         let runtime = TestRuntime(seed: seed, wallStartNanoseconds: seededWallStartNanoseconds, yieldsToOtherThreads: false)
-        try await runtime.run {
-            // An executor preference takes effect at the next suspension. Until then, `body` would race with the runtime's thread.
-            await Task.yield()
-            try await body(runtime)
-        }
+        try await runtime.run { try await body(runtime) }
     }
 
     private func run(_ body: @Sendable () async throws -> Void) async throws {
@@ -138,6 +134,8 @@ package final class TestRuntime: Sendable {
         _ = MultiThreadedEventLoopGroup.singleton
         var failure: (any Error)?
         await withTaskExecutorPreference(self) {
+            // An executor preference takes effect at the next suspension. Until then, `body` would race with the runtime's thread.
+            await Task.yield()
             do {
                 try await body()
             } catch {

@@ -39,13 +39,15 @@ public struct ExecutionTrait: TestTrait, SuiteTrait, TestScoping {
         #else
         let mode = mode == .simulated ? .realTime : mode  // Release builds of the library ignore the simulated runtime.
         #endif
-        if testCase == nil {
-            // Waiting in this outer scope does not count towards the test's time limit.
+        // Waiting in the outer scope, which has no test case, does not count towards the test's time limit.
+        if testCase == nil, mode == .simulated {
+            try await RuntimeSeed.reporter.provideScope(for: test, testCase: nil) { try await Self.tests.run(mode, function) }
+        } else if testCase == nil {
             try await Self.tests.run(mode, function)
         } else if mode == .parallel {
             try await function()
         } else if mode == .simulated {
-            try await TestRuntime.run { try await function() }
+            try await TestRuntime.runTest(seed: RuntimeSeed.seed(for: test)) { try await function() }
         } else {
             try await Self.realTimeCases.run(mode, function)
         }
