@@ -2,7 +2,7 @@ internal import PeerCacheCore
 
 /// Handles connections that open and close, and decides whether to reconnect.
 extension GossipMachine {
-    /// The delay before redialling a peer that sent a goodbye. Such a peer is either opening another connection or rejecting this peer.
+    /// The default delay before redialling a peer that sent a goodbye. It may be opening another connection, or rejecting this peer.
     private static let pauseAfterGoodbye = Duration.seconds(1)
     /// The minimum delay before redialling a seed whose peer was rejected. An immediate dial would only be rejected again.
     private static let pauseAfterRejection = Duration.seconds(1)
@@ -234,6 +234,9 @@ extension GossipMachine {
                 link.protocolErrorAt = now
             }
             wait += backoff
+        case .closedByPeer(.duplicate):
+            // The member kept another connection, which this peer may have closed. Wait briefly in case it is still opening.
+            wait += link.backoff
         case .closedByPeer:
             wait = Self.pauseAfterGoodbye
         default:

@@ -4,8 +4,6 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// When a dial times out, the machine waits this much longer for the transport to report the result.
     static let reportGrace = Duration.seconds(5)
-    /// Probes and challenges stop dialling a member while this many dials to the member are in flight.
-    private static let freshDialsInFlightMax = 7
     /// The maximum backoff between dials to a member. It is short because a member that fails a few dials is declared dead anyway.
     private static let memberBackoffMax = Duration.seconds(1)
 
@@ -59,7 +57,7 @@ extension GossipMachine {
     /// Opens an additional connection to the member, which replaces any stuck ones. A completed handshake shows that the member is alive.
     mutating func dialAdditional(_ peer: PeerID) {
         guard configuration.freshDialsMax > 0, hasDialCapacity else { return }
-        guard let link = links[peer], link.dialCount < Self.freshDialsInFlightMax else { return }
+        guard let link = links[peer], link.dialCount < Link.freshDialsInFlightMax else { return }
         guard let member = members[peer], canDial(member.record.address) else { return }
         startDial(to: member.record.address, for: .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }

@@ -47,7 +47,11 @@ extension GossipMachine {
         /// The reconnect delay that followed the last protocol error.
         var protocolErrorBackoff: Duration = .zero
 
-        static let openMax = 4
+        /// Probes and challenges stop dialling a member while this many dials to the member are in flight.
+        static let freshDialsInFlightMax = 7
+        /// Leaves room for a connection and all fresh dials of both peers, because the dials complete together when a pause ends. A lower
+        /// limit would close the oldest connection while the other peer closes the rest as its duplicates.
+        static let openMax = 2 * (1 + freshDialsInFlightMax)
         static let waitingMax = 4
     }
 

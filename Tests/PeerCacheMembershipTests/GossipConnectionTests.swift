@@ -88,6 +88,44 @@ import PeerCacheTestTraits
         #expect(bench.machine.connection(to: GossipBench.id(3)) == dial)
     }
 
+    /// A member's probes keep dialling while this peer is paused, so the handshakes complete together. The member then closes all of the
+    /// new connections, and keeps the first.
+    @Test func dialsThatWaitedDuringAPauseDoNotDisplaceTheConnection() throws {
+        let bench = try GossipBench()
+        let first = bench.accept(peer)
+        for number in 1...GossipConfiguration().freshDialsMax {
+            let effects = bench.handle(.connection(first + ConnectionID(number), .established(peer)))
+            #expect(!effects.contains(.close(first, .replaced)))
+        }
+    }
+
+    @Test func memberThatClosesNoDuplicatesLosesItsOldestConnections() throws {
+        let bench = try GossipBench()
+        let first = bench.accept(peer)
+        let ids = Array(first..<first + 40)
+        let effects = ids.dropFirst().flatMap { bench.handle(.connection($0, .established(peer))) }
+        let open = ids.filter { !effects.contains(.close($0, .replaced)) }
+        #expect(open == ids.suffix(16))
+    }
+
+    /// Two peers can disagree on whether a connection is stuck. Each then closes the connection that the other one keeps.
+    @Test func lastConnectionClosedAsDuplicateIsRedialledPromptly() throws {
+        var configuration = GossipConfiguration()
+        configuration.period = .seconds(60)
+        configuration.freshDialsMax = 0  // Prevents probes from dialling.
+        let bench = try GossipBench(configuration: configuration)
+        let connection = bench.accept(peer)
+        // The machine dials the advertised address twice to check it.
+        for id in 1...2 as ClosedRange<ConnectionID> {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
+        _ = bench.advance(by: .milliseconds(200))
+        _ = bench.handle(.connection(connection, .closedByPeer(.duplicate)))
+        let closedAt = bench.now
+        #expect(try #require(bench.nextDial()).expecting == peer.id)
+        #expect(bench.now - closedAt <= .milliseconds(41))
+    }
+
     @Test func goodbyeDoesNotOpenCrashVote() throws {
         let bench = try GossipBench()
         let duplicate = bench.accept(peer)
