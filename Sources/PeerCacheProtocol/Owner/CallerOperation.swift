@@ -146,6 +146,10 @@ package struct CallerOperation: Sendable {
             }
             return nextAfterUnansweredWrite(to: target, now: now)
         case .missedAtReplicas(let wasOwnerConnected):
+            if hasTime, owner != target {
+                // The failover has already happened, so a wait for it would only time out.
+                return send(to: owner)
+            }
             guard wasOwnerConnected, !hasWaitedAfterMiss, hasTime else { return .load }
             hasWaitedAfterMiss = true
             return waitForOwnerAfterMiss(now: now)

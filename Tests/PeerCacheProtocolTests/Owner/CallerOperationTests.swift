@@ -147,6 +147,28 @@ import PeerCacheTestTraits
         #expect(bench.next(.waited(wasSignalled: false), after: .milliseconds(150)) == .load)
     }
 
+    /// The replica misses because it has just begun its takeover. No further placement change would end a wait.
+    @Test(arguments: [CallerOperation.TransportFailure.unreachable, .closed, .timedOut], [false, true])
+    func readAsksASuccessorThatTookOverBeforeTheReplicasMissed(failure: CallerOperation.TransportFailure, loads: Bool) {
+        let bench = Bench(.read(loads: loads))
+        _ = bench.next(.started)
+        bench.owner = Self.two
+        var step = bench.next(.unanswered(failure))
+        if case .wait = step {
+            step = bench.next(.waited(wasSignalled: false))
+        }
+        #expect(step == .readReplicas(of: Self.one))
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .send(Self.two))
+    }
+
+    @Test func successorDoesNotExtendTheDeadlineOfARead() {
+        let bench = Bench(.read(loads: false))
+        _ = bench.next(.started)
+        _ = bench.next(.unanswered(.timedOut), after: .seconds(2))
+        bench.owner = Self.two
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .load)
+    }
+
     @Test(arguments: [CallerOperation.Outlook.normal, .otherMemberAvoided, .ownerAvoided, .cutOff], [false, true])
     func outlookDecidesHowLongARefusedWriteIsRetried(outlook: CallerOperation.Outlook, hasFallback: Bool) {
         let bench = Bench(.write, hasFallback: hasFallback)
