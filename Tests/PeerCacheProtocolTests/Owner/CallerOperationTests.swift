@@ -152,13 +152,21 @@ import PeerCacheTestTraits
     func readAsksASuccessorThatTookOverBeforeTheReplicasMissed(failure: CallerOperation.TransportFailure, loads: Bool) {
         let bench = Bench(.read(loads: loads))
         _ = bench.next(.started)
-        bench.owner = Self.two
         var step = bench.next(.unanswered(failure))
+        bench.owner = Self.two
         if case .wait = step {
             step = bench.next(.waited(wasSignalled: false))
         }
         #expect(step == .readReplicas(of: Self.one))
         #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == .send(Self.two))
+    }
+
+    @Test func readAsksTheSuccessorOfALongDisconnectedOwner() {
+        let bench = Bench(.read(loads: false))
+        _ = bench.next(.started)
+        _ = bench.next(.unanswered(.timedOut))
+        bench.owner = Self.two
+        #expect(bench.next(.missedAtReplicas(wasOwnerConnected: false)) == .send(Self.two))
     }
 
     @Test func successorDoesNotExtendTheDeadlineOfARead() {
