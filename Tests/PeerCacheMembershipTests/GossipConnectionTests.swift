@@ -9,6 +9,20 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct GossipConnectionTests {
     private let peer = GossipBench.record(7)  // Its ID is above 5, so the machine dials it without delay.
 
+    /// Connects a machine to `peer`, so that its next dial can only be a redial.
+    private func connectWithoutProbes() throws -> (GossipBench, ConnectionID) {
+        var configuration = GossipConfiguration()
+        configuration.period = .seconds(60)
+        configuration.freshDialsMax = 0  // Prevents probes from dialling.
+        let bench = try GossipBench(configuration: configuration)
+        let connection = bench.accept(peer)
+        // The machine dials the advertised address twice to check it.
+        for id in 1...2 as ClosedRange<ConnectionID> {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
+        return (bench, connection)
+    }
+
     @Test func newMemberIsAnnouncedAndSynced() throws {
         let bench = try GossipBench()
         _ = bench.accept(GossipBench.record(3))
@@ -110,15 +124,7 @@ import PeerCacheTestTraits
 
     /// Two peers can disagree on whether a connection is stuck. Each then closes the connection that the other one keeps.
     @Test func lastConnectionClosedAsDuplicateIsRedialledPromptly() throws {
-        var configuration = GossipConfiguration()
-        configuration.period = .seconds(60)
-        configuration.freshDialsMax = 0  // Prevents probes from dialling.
-        let bench = try GossipBench(configuration: configuration)
-        let connection = bench.accept(peer)
-        // The machine dials the advertised address twice to check it.
-        for id in 1...2 as ClosedRange<ConnectionID> {
-            _ = bench.handle(.connection(id, .timedOut))
-        }
+        let (bench, connection) = try connectWithoutProbes()
         _ = bench.advance(by: .milliseconds(200))
         _ = bench.handle(.connection(connection, .closedByPeer(.duplicate)))
         let closedAt = bench.now
@@ -185,15 +191,8 @@ import PeerCacheTestTraits
 
     /// The delay must grow, because a protocol error is likely to recur as soon as the peers reconnect.
     @Test func redialDelayDoublesAfterEachProtocolError() throws {
-        var configuration = GossipConfiguration()
-        configuration.period = .seconds(60)
-        configuration.freshDialsMax = 0  // Prevents probes from dialling.
-        let bench = try GossipBench(configuration: configuration)
-        var connection = bench.accept(peer)
-        // The machine dials the advertised address twice to check it.
-        for id in 1...2 as ClosedRange<ConnectionID> {
-            _ = bench.handle(.connection(id, .timedOut))
-        }
+        let (bench, first) = try connectWithoutProbes()
+        var connection = first
         for pause in [1, 2, 4, 8] {
             let before = bench.now
             #expect(bench.handle(.connection(connection, .closedByPeer(.protocolError))).traces.isEmpty, "no crash vote starts")
