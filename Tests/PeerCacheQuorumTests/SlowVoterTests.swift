@@ -63,11 +63,12 @@ import Testing
     }
 
     /// The pauses are long enough for a probe to open several more connections, but too short for the voter to be declared dead.
-    @Test(arguments: [700, 1_100, 1_500]) func voterIsConnectedRightAfterAPause(milliseconds: Int) async throws {
+    @Test(arguments: [Duration.milliseconds(700), .milliseconds(1_100), .milliseconds(1_500)])
+    func voterIsConnectedRightAfterAPause(pause: Duration) async throws {
         try await withVoters { cluster, _ in
             let voter = cluster.peers[2].cluster.me
             await cluster.members[2].pause()
-            try await ClusterClock.sleep(for: .milliseconds(milliseconds))
+            try await ClusterClock.sleep(for: pause)
             cluster.members[2].resume()
             try await ClusterClock.sleep(for: .milliseconds(60))
             for peer in cluster.peers.prefix(2) {
