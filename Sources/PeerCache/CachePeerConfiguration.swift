@@ -84,8 +84,11 @@ public struct CachePeerConfiguration: Sendable {
     /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
     var maxProtocolVersion = MemberRecord.currentVersion
 
-    /// How long a call waits for another peer to respond, 10 ms...60 s. A call also waits up to this long for this peer to start. Defaults
-    /// to 2 s. A call that may run a loader waits longer (`CacheOptions.loadTimeout`).
+    /// How long a single request waits for another peer to respond, 10 ms...60 s. Defaults to 2 s.
+    ///
+    /// A whole call, including its retries, gets this long or one second, whichever is longer, so that it can outlast a change of owner.
+    /// A value below one second therefore makes requests time out sooner, but a call can still take a second. A call waits up to
+    /// `requestTimeout` for this peer to start. A call that may run a loader waits longer (`CacheOptions.loadTimeout`).
     public var requestTimeout: Duration = .seconds(2)
 
     /// How quickly an unresponsive peer is declared dead. A killed process is always detected within a second. Defaults to `.standard`.

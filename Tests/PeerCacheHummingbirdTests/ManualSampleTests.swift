@@ -90,7 +90,7 @@ import Testing
         // A write survives the crash of one instance out of three or more.
         let visits = peer.cache("visits", key: String.self, value: Int.self, options: .cacheOnly())
 
-        // Never stale, but unavailable without a quorum.
+        // Reads see every successful set or remove, but need a quorum.
         let carts = peer.cache("carts", key: Int.self, value: Cart.self, options: .strict)
 
         #expect(try await users.get(42) == User())
