@@ -1,10 +1,10 @@
 import PeerCache
 
-/// A tier store that starts with data in format version 1, which commit 052a8582 introduced and commit a5176cb also wrote.
+/// A tier store that starts with data in format version 1, which commit 052a8582 introduced and version 0.3.0 also wrote.
 ///
 /// The watermark and the records of the cache "c" are copied from `TierTests.recordsAreCompatibleWithTheLastRelease`. The sessions were
 /// not captured from a running program. They combine a header from that test with the keys and the JSON that the source code of
-/// `PeerCachePersistDriver` specifies: plain IDs at 052a8582, and hashed IDs at a5176cb. Never regenerate this data with current code.
+/// `PeerCachePersistDriver` specifies: plain IDs at 052a8582, and hashed IDs at 0.3.0. Never regenerate this data with current code.
 actor ReleasedTierData: TierStore {
     private static let datasetID = "7634bbee6b5486b1fafd98147b669e2f1c462b6a"
     private static let watermarkHeader = "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000"

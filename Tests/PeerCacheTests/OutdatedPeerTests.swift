@@ -5,9 +5,9 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheTestSupport
 
-/// Tests that peers older than commit 2917800d are refused. Commit a5176cb announces protocol version 2.
+/// Tests that peers older than version 0.4.0 are refused. Version 0.3.0 announces protocol version 2.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct OutdatedPeerTests {
-    private static let advice = "upgrade every instance to commit 2917800d first"
+    private static let advice = "upgrade every instance one release at a time, by way of 0.4.0 and 0.5.0"
     private let log = RecordedLog()
 
     private func waitForRefusal() async throws {

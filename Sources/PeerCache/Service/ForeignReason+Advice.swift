@@ -11,7 +11,7 @@ extension ForeignReason {
         case .version:
             "there is no common protocol version; check that the address is a peer port (not Redis), then compare the PeerCache versions"
         case .outdated:
-            "its PeerCache version is too old; upgrade every instance to commit 2917800d first, and then to this version"
+            "its PeerCache version is too old; upgrade every instance one release at a time, by way of 0.4.0 and 0.5.0"
         case .encryption:
             "only one of the two peers uses TLS; all peers need the same kind of `security`"
         case .certificate:

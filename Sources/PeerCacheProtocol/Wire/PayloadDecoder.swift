@@ -78,7 +78,7 @@ package enum PayloadDecoder {
 
     private static func entry(_ message: Peercache__Entry, cacheCount: Int) throws(WireError) -> WireEntry {
         let key = try WireDecoder.key(message.key)
-        // Only values have tags. Commit 2917800d marks a value with more than seven tags as a tombstone.
+        // Only values have tags. Version 0.4.0 marks a value with more than seven tags as a tombstone.
         let rawKind = message.tags.len > 0 ? WireEntry.Kind.value.rawValue : message.kind
         let value = message.tagged_value.len > 0 ? message.tagged_value : message.value
         let tags = ValueTags(UnsafeRawBufferPointer(message.tags))

@@ -53,7 +53,7 @@ package struct RequestFlags: OptionSet, Sendable {
     /// In a `readForUpdate` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a
     /// `compareAndSet` request, means that the caller releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
-    // Do not reuse bit 26, which commit 2917800d sets.
+    // Do not reuse bit 26, which version 0.4.0 sets.
     /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
     package static let callerLoadsIfOwnerCannot = RequestFlags(rawValue: 1 << 27)
     /// In a `compareAndSet` request, means that the new value keeps the tags of the old one.

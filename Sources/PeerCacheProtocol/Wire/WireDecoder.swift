@@ -113,7 +113,7 @@ package final class WireDecoder {
         request.flags = RequestFlags(rawValue: message.flags).intersection(.all)
         request.chunkedBytes = try chunkedBytes(message.chunked)
         request.lease = message.lease
-        // Commit 2917800d repeats the lease in `placement`, in both requests and responses.
+        // Version 0.4.0 repeats the lease in `placement`, in both requests and responses.
         request.placement = request.lease == 0 ? message.placement : 0
         request.quorumCode = message.quorum_code
         request.expectedStamp = Stamp(clock: ClockReading(rawValue: message.expected_clock), origin: message.expected_origin)

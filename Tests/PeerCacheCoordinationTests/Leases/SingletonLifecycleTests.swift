@@ -142,7 +142,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         }
     }
 
-    /// The records of 2917800d do not state the holder's role.
+    /// The records of 0.4.0 do not state the holder's role.
     @Test func observerDoesNotTakeOverFromAMemberOfTheEarlierRelease() async throws {
         try await withTestCluster(2, configure: { $0 = testConfiguration() }) { cluster in
             let holder = cluster.peers[1]
@@ -169,7 +169,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         }
     }
 
-    /// A program of 2917800d whose workers are observers makes the same calls as a command, and must keep running its work.
+    /// A program of 0.4.0 whose workers are observers makes the same calls as a command, and must keep running its work.
     @Test func observerContinuesTheWorkOfAnObserverOfTheEarlierRelease() async throws {
         try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
             let record = LeaseRecord(peer: "an earlier observer", claimant: 1, token: 1, isReleased: true)

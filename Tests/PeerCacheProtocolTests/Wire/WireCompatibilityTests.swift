@@ -137,7 +137,7 @@ import Testing
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 27, 28, 29, 30, 5])
     }
 
-    /// Commit 2917800d sends a lease in both the `lease` and the `placement` field.
+    /// Version 0.4.0 sends a lease in both the `lease` and the `placement` field.
     @Test func leaseRepeatedInPlacementFieldIsIgnored() throws {
         var fill = OwnedRequest(kind: .endLease)
         var load = OwnedResponse(id: 1, status: .load)
@@ -160,7 +160,7 @@ import Testing
         #expect(SampleFrame.decode(payload) == .success([.request(fill), .response(load)]))
     }
 
-    /// Commit 2917800d sends a tagged value either in field 3 with short tags in field 8, or in field 61 with the kind of a tombstone.
+    /// Version 0.4.0 sends a tagged value either in field 3 with short tags in field 8, or in field 61 with the kind of a tombstone.
     @Test(arguments: [[0x1A, 1, 42, 0x42, 4, 7, 0, 0, 0], [0x38, 1, 0xEA, 0x03, 1, 42]] as [[UInt8]])
     func taggedEntryOfReleasedRevisionIsDecoded(valueFields: [UInt8]) throws {
         let tags: [UInt8] = [7, 0, 0, 0, 0, 0, 0, 1]

@@ -59,7 +59,7 @@ import Testing
         #expect(warnings.isEmpty)
     }
 
-    /// The second peer has the name, the ports and the hello frame of 2917800d.
+    /// The second peer has the name, the ports and the hello frame of 0.4.0.
     @Test func developmentPeerJoinsAPeerWithoutAScope() async throws {
         let current = developmentConfiguration(in: scope)
         #expect(current.bind.port == 17_600 + Int(publicHash("shop") % 50) * 8)

@@ -4,7 +4,7 @@ import PeerCacheTestTraits
 import PeerCacheTransport
 import Testing
 
-/// Commit 2917800d offers only version 1 in the handshake, so the current version defers its hello frame.
+/// Version 0.4.0 offers only version 1 in the handshake, so the current version defers its hello frame.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DeferredHelloTests {
     @Test(arguments: [UInt16(1), MemberRecord.currentVersion], [UInt16(1), MemberRecord.currentVersion])
     func supportedVersionsConnect(dialerVersion: UInt16, listenerVersion: UInt16) async throws {
