@@ -24,7 +24,6 @@ struct DecodingUpgradeTests {
         }
     }
 
-    /// Only the current revision includes a drop reason in its response to `explain`.
     @Test func eitherRevisionExplainsARemovalAtTheOther() async throws {
         try await UpgradeCluster.run([.released, .current, .released], scenario: .decoding) { cluster in
             for owner in cluster.members.prefix(2) {

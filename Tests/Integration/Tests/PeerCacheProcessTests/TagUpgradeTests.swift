@@ -22,7 +22,6 @@ struct TagUpgradeTests {
         }
     }
 
-    /// In a transfer batch, the released revision encodes a value with up to seven tags differently from a value with more.
     @Test(arguments: UpgradeCluster.Revision.allCases)
     func handoffKeepsValuesAndTheirTags(from revision: UpgradeCluster.Revision) async throws {
         try await UpgradeCluster.run([revision, revision, revision]) { cluster in
@@ -43,7 +42,7 @@ struct TagUpgradeTests {
         }
     }
 
-    /// Lets values expire, so that transfer batches carry watermarks. The released revision does not know those of strict caches.
+    /// Lets values expire, so that transfer batches carry watermarks.
     private func raiseWatermarks(through writer: MemberProcess) async throws {
         for number in 0..<50 {
             #expect(await writer.execute("set short\(number) 1") == ["ok"])
