@@ -287,8 +287,8 @@ public final class CachePeer: Service, Sendable {
         _ loader: ErasedLoader?
     ) -> Cache<Key, Value> {
         var types = CacheTypes(
-            key: String(reflecting: Key.self),
-            value: String(reflecting: Value.self),
+            key: TypeName.qualified(Key.self),
+            value: TypeName.qualified(Value.self),
             codec: codec.name,
             isVersioned: codec.isVersioned,
             local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)]

@@ -30,6 +30,7 @@ struct Commands: Sendable {
     private let derived: DerivedCaches
     private let decoding: DecodingCaches?
     private let renewing: RenewingCaches?
+    private let privateTypes: PrivateTypes?
 
     init(_ peer: CachePeer) {
         self.peer = peer
@@ -37,6 +38,7 @@ struct Commands: Sendable {
         derived = DerivedCaches(peer)
         decoding = Scenario.selected == .decoding ? DecodingCaches(peer) : nil
         renewing = Scenario.selected == .renewal ? RenewingCaches(peer) : nil
+        privateTypes = Scenario.selected == .privateTypes ? PrivateTypes(peer) : nil
         strict = peer.cache("strict", key: String.self, value: String.self, options: CacheOptions(copies: 3, readFrom: 2, ackedBy: 2))
         fast = peer.cache("fast", key: String.self, value: String.self, options: CacheOptions(copies: 3, nearFor: .zero))
         near = peer.cache("near", key: String.self, value: String.self) { $0.hasSuffix("loaded") ? "0" : nil }
@@ -65,6 +67,9 @@ struct Commands: Sendable {
                 return answer
             }
             if let answer = try await renewing?.answer(words) {
+                return answer
+            }
+            if let answer = try await privateTypes?.answer(words) {
                 return answer
             }
             if let answer = try await CoordinationCommands(peer: peer).answer(words) {

@@ -4,6 +4,8 @@ import Foundation
 enum Scenario: String {
     /// Adds ``DecodingCaches``.
     case decoding
+    /// Adds ``PrivateTypes``.
+    case privateTypes
     /// Adds ``RenewingCaches``.
     case renewal
     /// Adds the services of ``ShutdownServices``.
