@@ -208,7 +208,14 @@ let testTargets: [Target] = [
     tests(of: "PeerCacheRegions", "PeerCacheTestSupport"),
     tests(of: "PeerCacheQuorum", "PeerCacheTestSupport"),
     tests(of: "PeerCacheAdmin", "PeerCacheTestSupport"),
-    tests(of: "PeerCache", "PeerCacheTestSupport", "CPeerCacheAllocationCounter", metricsTestKit),
+    tests(
+        of: "PeerCache",
+        "PeerCacheCoordination",
+        "PeerCacheRedis",
+        "PeerCacheTestSupport",
+        "CPeerCacheAllocationCounter",
+        metricsTestKit
+    ),
     tests(of: "PeerCacheCoordination", "PeerCacheTestSupport", metricsTestKit),
     tests(of: "PeerCacheTesting", "PeerCacheTestSupport"),
     tests(of: "PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")),

@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheTransport
 
 extension CachePeer {
     /// An executor that runs tasks on one of the peer's event loops. At low concurrency, this makes calls to other peers faster, because a
@@ -14,7 +15,7 @@ extension CachePeer {
 }
 
 /// The executor behind ``CachePeer/taskExecutor``, which runs the jobs of Swift tasks on an event loop.
-private final class EventLoopExecutor: TaskExecutor {
+private final class EventLoopExecutor: TaskExecutor, Redacted {
     private let eventLoop: any EventLoop
 
     init(eventLoop: any EventLoop) {

@@ -5,7 +5,7 @@ internal import NIOPosix
 internal import PeerCacheEngine
 
 /// The settings of a ``CachePeer``. Most programs start with ``fromEnvironment(cluster:environment:logger:)``. Only the cluster's name is
-/// required. `CachePeer.init` throws an error if a setting is invalid.
+/// required. `CachePeer.init` throws an error if a setting is invalid. Printing or dumping a configuration reveals none of its secrets.
 public struct CachePeerConfiguration: Sendable {
     /// The name of the cluster, 1...128 bytes of UTF-8. Peers with a different cluster name are rejected.
     public var cluster: String
@@ -59,7 +59,11 @@ public struct CachePeerConfiguration: Sendable {
     /// Rotating the shared secret must not move keys to other peers. Before the first rotation, set `hashKey` to the UTF-8 of the original
     /// secret, and never change it. Peers with different hash keys reject each other. They still report that they are ready, but do not see
     /// each other's writes.
-    public var hashKey: [UInt8]?
+    public var hashKey: [UInt8]? {
+        get { storedHashKey?.value }
+        set { storedHashKey = newValue.map(RedactedValue.init) }
+    }
+    private var storedHashKey: RedactedValue<[UInt8]>?
 
     /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
@@ -139,7 +143,12 @@ public struct CachePeerConfiguration: Sendable {
     public var admin: Admin?
 
     /// The event loops for peer connections. Defaults to NIO's shared group.
-    public var eventLoopGroup: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
+    public var eventLoopGroup: any EventLoopGroup {
+        get { storedEventLoopGroup.value }
+        set { storedEventLoopGroup.value = newValue }
+    }
+    /// The group is redacted, because `dump` would follow it to the handlers and buffers of all its connections.
+    private var storedEventLoopGroup = RedactedValue<any EventLoopGroup>(MultiThreadedEventLoopGroup.singleton)
 
     /// The logger, which receives membership changes at info level and details at debug level. Keys are truncated to 64 bytes, and secrets
     /// and values are never logged. Messages do not identify the peer, so give each peer in a process a logger with its own metadata.
@@ -256,7 +265,8 @@ public struct CachePeerConfiguration: Sendable {
             case peers([String])
             case dns(String, port: Int)
             case services(String)
-            case custom(any PeerDiscovery)
+            /// The source may hold the credentials of a service registry.
+            case custom(RedactedValue<any PeerDiscovery>)
         }
 
         let kind: Kind
@@ -282,16 +292,27 @@ public struct CachePeerConfiguration: Sendable {
 
         /// Uses an address source that the application provides.
         public static func custom(_ source: any PeerDiscovery) -> Discovery {
-            Discovery(kind: .custom(source))
+            Discovery(kind: .custom(RedactedValue(source)))
         }
     }
 
     /// How peers authenticate each other and protect their traffic.
     public struct Security: Sendable {
-        enum Kind: Sendable {
+        enum Kind: Sendable, Equatable, Redacted {
             case sharedSecret(String, accepting: [String])
             case mutualTLS(certificate: String, key: String, roots: String, names: [String])
             case insecure
+
+            var description: String {
+                switch self {
+                case .sharedSecret:
+                    "sharedSecret(redacted)"
+                case .mutualTLS:
+                    "mutualTLS(redacted)"
+                case .insecure:
+                    "insecure"
+                }
+            }
         }
 
         let kind: Kind

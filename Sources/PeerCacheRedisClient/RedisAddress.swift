@@ -1,5 +1,7 @@
+internal import PeerCacheTransport
+
 /// The address and credentials of a Redis-compatible server, parsed from the URL in the tier's configuration.
-package struct RedisAddress: Sendable, Hashable {
+package struct RedisAddress: Sendable, Hashable, Redacted {
     private static let databases = 0...65_535
     private static let ports = 1...65_535
 

@@ -2,7 +2,7 @@ package import PeerCacheEngine
 package import PeerCacheRedisClient
 
 /// The tier's backend for Redis-compatible servers. Writes use a separate connection, so that reads never queue behind them.
-package final class RedisTierStore: TierBackend {
+package final class RedisTierStore: TierBackend, Redacted {
     private struct Connections {
         let reads: RedisConnection
         let writes: RedisConnection

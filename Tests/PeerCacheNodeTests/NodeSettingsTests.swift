@@ -3,9 +3,9 @@ import ArgumentParser
 import Configuration
 import Foundation
 import Logging
-import PeerCache
 import Testing
 
+@testable import PeerCache
 @testable import peercache_node
 import PeerCacheTestTraits
 
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
                 let found = try configuration(["bind": "0.0.0.0:7600", "secretFile": path])
                 // Creating a peer runs the library's own validation, which rejects whitespace.
                 _ = try CachePeer(configuration: found)
-                #expect("\(try #require(found.security))".contains("\"\(secret)\""))
+                #expect(found.security?.kind == .sharedSecret(secret, accepting: []))
             }
         }
     }
@@ -76,10 +76,8 @@ import PeerCacheTestTraits
             "bind": "0.0.0.0:7600", "tlsCertificate": "/c.pem", "tlsKey": "/k.pem", "tlsRoots": "/r.pem",
             "tlsNames": "a.internal, *.b.internal",
         ]
-        let found = "\(try #require(try configuration(all).security))"
-        for part in ["mutualTLS", "/c.pem", "/k.pem", "/r.pem", "\"a.internal\", \"*.b.internal\""] {
-            #expect(found.contains(part), "\(found)")
-        }
+        let security = try #require(try configuration(all).security)
+        #expect(security.kind == .mutualTLS(certificate: "/c.pem", key: "/k.pem", roots: "/r.pem", names: ["a.internal", "*.b.internal"]))
         #expect(try configuration(all).hashKey == nil)
         try withFile("0123456789abcdef\n") { path in
             let found = try configuration(all.merging(["secretFile": path]) { $1 })

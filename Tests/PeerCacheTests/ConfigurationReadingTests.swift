@@ -1,10 +1,11 @@
 #if Configuration
 import Configuration
 import Foundation
-import PeerCache
 import SystemPackage
 import Testing
 import PeerCacheTestTraits
+
+@testable import PeerCache
 
 /// Tests `CachePeerConfiguration(reading:)`.
 @Suite(.parallel) struct ConfigurationReadingTests {
@@ -27,7 +28,7 @@ import PeerCacheTestTraits
         #expect(found.bind == .init(host: "::1", port: 7700))
         #expect(found.advertise == .init(host: "cache.example.com", port: 7701))
         #expect("\(found.discovery)".contains(#"["a:7600", "b:7600"]"#))
-        #expect("\(found.security as Any)".contains(#""\#(secret)""#))
+        #expect(found.security?.kind == .sharedSecret(secret, accepting: []))
         #expect(found.memory == .megabytes(128))
         #expect(found.limits.valueBytesMax == 1 << 20)
         #expect(found.identity.zone == "z")
@@ -74,7 +75,7 @@ import PeerCacheTestTraits
         let found = try CachePeerConfiguration(
             reading: ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: variables))
         )
-        #expect("\(found.security as Any)".contains(#""0123456789abcdef""#))
+        #expect(found.security?.kind == .sharedSecret("0123456789abcdef", accepting: []))
         #expect(found.minimumPeers == 2)
     }
 

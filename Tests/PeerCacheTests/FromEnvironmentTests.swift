@@ -100,7 +100,7 @@ import Testing
         let found = try read([name: value, "SECRET": Self.secret])
         #expect(found.bind == .init(host: "::", port: port))
         #expect(found.fallbackPortCount == 0)
-        #expect("\(found.security as Any)".contains(Self.secret))
+        #expect(found.security?.kind == .sharedSecret(Self.secret, accepting: []))
         _ = try CachePeer(configuration: found)
         #expect(try read([name: value, "SECRET": Self.secret, "BIND": "0.0.0.0:1"]).bind == .init(host: "0.0.0.0", port: 1))
     }
@@ -123,7 +123,8 @@ import Testing
         let file = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
         try Data("\(Self.secret)\n".utf8).write(to: file)
         defer { try? FileManager.default.removeItem(at: file) }
-        #expect(try "\(read(["SECRET_FILE": file.path, "DNS": "shop.internal:7600"]).security as Any)".contains("\"\(Self.secret)\""))
+        let found = try read(["SECRET_FILE": file.path, "DNS": "shop.internal:7600"])
+        #expect(found.security?.kind == .sharedSecret(Self.secret, accepting: []))
         #expect(try message(["SECRET_FILE": file.path]).hasPrefix("PEERCACHE_SECRET_FILE is set, but"))
     }
 

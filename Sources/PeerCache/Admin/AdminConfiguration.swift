@@ -12,7 +12,11 @@ extension CachePeerConfiguration {
         /// The token that protects `/` and `/metrics`. It must have 16...256 printable ASCII characters, and is required unless `host` is a
         /// loopback address. Probes need no token. Clients send the token unencrypted, either as a Bearer token or as the password for
         /// Basic authentication. Any user name is accepted.
-        public var token: String?
+        public var token: String? {
+            get { storedToken?.value }
+            set { storedToken = newValue.map(RedactedValue.init) }
+        }
+        private var storedToken: RedactedValue<String>?
 
         /// Creates the settings of an admin port.
         public init(port: Int = 7601, host: String = "127.0.0.1", token: String? = nil) {
@@ -34,7 +38,7 @@ extension CachePeerConfiguration.Admin {
         try check(
             !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" },
             "host",
-            "\"\(host)\"",
+            Settings.quoted(host),
             "use a name or an IP address, for example \"0.0.0.0\""
         )
         guard let token else {

@@ -24,7 +24,7 @@ extension CachePeerConfiguration {
     private static let strictResetMin = Duration.seconds(1)
     private static let strictResetMax = Duration.hours(24)
 
-    /// Checks all settings except `discovery` and `security`, which are checked while they are converted.
+    /// Checks all settings except `discovery`, the secrets and the certificates, which are checked while they are converted.
     func validateSettings(ceiling: MemoryCeiling) throws(PeerCacheError) {
         try validateClusterName()
         try validateBindAddress()
@@ -34,6 +34,7 @@ extension CachePeerConfiguration {
         try validateIdentity()
         try validateTimeouts()
         try validateReplication()
+        try validateCertificatePaths()
         try admin?.validate()
         try validateRegions()
         try validateEventLoopGroup()
@@ -66,7 +67,7 @@ extension CachePeerConfiguration {
         try check(
             PeerAddress.isHost(bind.host),
             property: "bind.host",
-            value: "\"\(bind.host)\"",
+            value: Settings.quoted(bind.host),
             advice: "use a name or an IP address, without brackets or a port"
         )
         try check(
@@ -89,7 +90,7 @@ extension CachePeerConfiguration {
         try check(
             PeerAddress.isHost(advertise.host),
             property: "advertise.host",
-            value: "\"\(advertise.host)\"",
+            value: Settings.quoted(advertise.host),
             advice: "use a name or an IP address, without brackets or a port"
         )
         // Normalize the address, so that other spellings of a wildcard, such as "0::0", are also rejected.
@@ -198,6 +199,15 @@ extension CachePeerConfiguration {
                 value: strictResetAfter,
                 advice: "use \(Self.strictResetMin.components.seconds) s...\(describeHours(Self.strictResetMax)), or nil"
             )
+        }
+    }
+
+    /// Rejects PEM data in place of a path. Otherwise the error about the missing file would quote the private key.
+    private func validateCertificatePaths() throws(PeerCacheError) {
+        guard case .mutualTLS(let certificate, let key, let roots, _) = security?.kind else { return }
+        for (name, path) in [("certificate", certificate), ("key", key), ("roots", roots)] where path.contains("-----BEGIN") {
+            let text = ": \(name) contains PEM data; write the data to a file and give its path"
+            throw PeerCacheError(.invalidConfiguration, SettingProblem(property: "security", text: text))
         }
     }
 

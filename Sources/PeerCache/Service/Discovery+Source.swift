@@ -27,7 +27,7 @@ extension CachePeerConfiguration.Discovery {
             guard !name.isEmpty, name.count(where: { $0 == ":" }) != 1, let port = UInt16(exactly: port), port > 0 else {
                 throw PeerCacheError(
                     .invalidConfiguration,
-                    "discovery is .dns(\"\(name)\", port: \(port)); use a host name without a port, and 1...65535 as the port"
+                    "discovery is .dns(\(Settings.quoted(name)), port: \(port)); use a host name without a port, and 1...65535 as the port"
                 )
             }
             return { try await AddressResolver.addresses(of: name, port: port) }
@@ -36,13 +36,14 @@ extension CachePeerConfiguration.Discovery {
                 let lengths = "1...\(Self.dnsNameBytesMax)"
                 throw PeerCacheError(
                     .invalidConfiguration,
-                    "discovery is .dns(service: \"\(name)\"); use a name of \(lengths) bytes, for example \"_cache._tcp.shop\""
+                    "discovery is .dns(service: \(Settings.quoted(name))); "
+                        + "use a name of \(lengths) bytes, for example \"_cache._tcp.shop\""
                 )
             }
             return { try await AddressResolver.services(of: name) }
         case .custom(let source):
             return {
-                let texts = try await source.peers()
+                let texts = try await source.value.peers()
                 let addresses = texts.compactMap { PeerAddress($0) }
                 let found = try await AddressResolver.addresses(of: addresses)
                 guard let invalid = texts.first(where: { PeerAddress($0) == nil }) else { return found }
@@ -60,7 +61,8 @@ extension CachePeerConfiguration.Discovery {
             guard let address = PeerAddress(text) else {
                 throw PeerCacheError(
                     .invalidConfiguration,
-                    "discovery has the address \"\(text)\"; use \"host:port\" with a port of 1...65535, an IPv6 address in brackets, no white space"
+                    "discovery has the address \(Settings.quoted(text)); "
+                        + "use \"host:port\" with a port of 1...65535, an IPv6 address in brackets, no white space"
                 )
             }
             addresses.append(address)

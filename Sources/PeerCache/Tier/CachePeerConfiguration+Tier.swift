@@ -6,8 +6,8 @@ extension CachePeerConfiguration {
     /// The settings of a backing store behind the cluster. See the configuration's `tier` property.
     public struct Tier: Sendable {
         private enum Kind: Sendable {
-            case redis(url: String, roots: String?)
-            case store(any TierStore)
+            case redis(url: RedactedValue<String>, roots: String?)
+            case store(CustomTier)
         }
 
         private let kind: Kind
@@ -37,7 +37,7 @@ extension CachePeerConfiguration {
             keepFor: Duration = .seconds(604_800),
             timeout: Duration = .milliseconds(200)
         ) -> Tier {
-            Tier(kind: .redis(url: url, roots: roots), keepFor: keepFor, timeout: timeout)
+            Tier(kind: .redis(url: RedactedValue(url), roots: roots), keepFor: keepFor, timeout: timeout)
         }
 
         /// Uses a store that the application provides. The other parameters are the same as for ``redis(_:keepFor:timeout:)``.
@@ -46,7 +46,7 @@ extension CachePeerConfiguration {
             keepFor: Duration = .seconds(604_800),
             timeout: Duration = .milliseconds(200)
         ) -> Tier {
-            Tier(kind: .store(store), keepFor: keepFor, timeout: timeout)
+            Tier(kind: .store(CustomTier(store: store)), keepFor: keepFor, timeout: timeout)
         }
 
         /// Validates the settings and creates the backend, but does not connect to it.
@@ -64,11 +64,11 @@ extension CachePeerConfiguration {
             try check(timeoutRange.contains(timeout), "timeout", timeout, "use 10 ms...10 s")
             switch kind {
             case .store(let store):
-                return CustomTier(store: store)
+                return store
             case .redis(let url, let roots):
                 let address: RedisAddress
                 do {
-                    address = try RedisAddress(url)
+                    address = try RedisAddress(url.value)
                 } catch {
                     throw PeerCacheError(.invalidConfiguration, SettingProblem(property: "tier", text: ": \(error)"))
                 }
@@ -101,8 +101,8 @@ extension CachePeerConfiguration {
     }
 }
 
-/// Adapts an application's ``TierStore`` to the internal backend protocol.
-private struct CustomTier: TierBackend {
+/// Adapts an application's ``TierStore`` to the internal backend protocol. The store may hold credentials.
+private struct CustomTier: TierBackend, Redacted {
     let store: any TierStore
 
     var threads: TaskOwner.Threads { .application }

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import NIOHTTP1
+internal import PeerCacheTransport
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -8,7 +9,7 @@ internal import Foundation
 #endif
 
 /// The access control for the admin pages and metrics. ``AdminRouter`` consults it for every request except the probes.
-struct AdminAccessControl: Sendable {
+struct AdminAccessControl: Sendable, Redacted {
     /// The required token. If it is nil, the port is bound to a loopback address and any client that can reach it is allowed.
     let token: String?
 

@@ -4,7 +4,7 @@ internal import PeerCacheTransport
 internal import Synchronization
 
 /// The state that all connections of one ``RedisPort`` share, including the databases, limits, scripts and counters.
-final class RedisServer: Sendable {
+final class RedisServer: Sendable, Redacted {
     /// The Redis version whose commands PeerCache implements. Clients use the reported version to decide which commands to send.
     static let version = "7.2.4"
 
