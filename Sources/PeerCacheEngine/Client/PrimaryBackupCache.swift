@@ -73,6 +73,9 @@ package final class PrimaryBackupCache: Consistency {
                 if cluster.isObserver, !canLoad, routing.placement.isEmpty {
                     throw router.noOwnerError
                 }
+                if let found = try await readDuringFailover(key, routing, deadline) {
+                    return .done(.found(found))
+                }
                 statistics.history.record(key.hash, .absent, .ownerLost)
                 if !intent.callerCanLoad {
                     try checkAnswered(key, after: lastRefusal)
@@ -211,6 +214,9 @@ package final class PrimaryBackupCache: Consistency {
                 if cluster.isObserver, routing.placement.isEmpty {
                     throw router.noOwnerError
                 }
+                if let found = try await readDuringFailover(key, routing, deadline) {
+                    return .done(found)
+                }
                 try checkAnswered(key, after: lastRefusal)
                 return .done(nil)
             }
@@ -281,33 +287,54 @@ package final class PrimaryBackupCache: Consistency {
                 metadata: [LogKey.peer.rawValue: "\(unresponsive)", LogKey.cache.rawValue: "\(cache.name)"]
             )
         }
-        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
         let owner = unresponsive ?? routing.owner(key.hash)
         // A replica may have missed an invalidation whose derived values are already removed, so only the owner can provide an input.
         let isInput = inputs.activeRecorder != nil
 
-        let policy = readPolicy(canLoad: false, deadline)
         for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive {
             if isInput, replica != owner {
                 continue
             }
-            var found: FoundValue?
-            if replica == routing.me {
-                found = localReplicaValue(key, owner: owner, orExpired: orExpired)
-            } else {
-                let response = await cluster.call(replica, message, timeout: RequestTimeout(deadline), waiting: policy)
-                if case .value(let value, _, _) = response {
-                    found = value
-                }
-            }
-            if var found {
-                found.source = .fallback  // This also applies to a value from the local store.
-                found.isCacheable = false  // A replica may lag behind its unresponsive owner.
+            if let found = try await read(key, atReplica: replica, of: owner, orExpired: orExpired, deadline) {
                 return found
             }
-            try Task.checkCancellation()
         }
         return nil
+    }
+
+    /// Asks a failed owner's successor for its replica's value. This is the last attempt of a read that cannot wait for the takeover.
+    private func readDuringFailover(_ key: HashedKey, _ routing: Routing, _ deadline: Deadline) async throws -> FoundValue? {
+        let isInput = inputs.activeRecorder != nil
+        guard acceptsFallbackReads, !isInput, replicator.allowsFailoverReads(of: cache) else { return nil }
+        guard let owner = routing.owner(key.hash), cluster.health[owner].isAnswering else { return nil }
+        return try await read(key, atReplica: owner, of: owner, orExpired: false, deadline)
+    }
+
+    private func read(
+        _ key: HashedKey,
+        atReplica replica: PeerID,
+        of owner: PeerID?,
+        orExpired: Bool,
+        _ deadline: Deadline
+    ) async throws -> FoundValue? {
+        var found: FoundValue?
+        if replica == cluster.me {
+            found = localReplicaValue(key, owner: owner, orExpired: orExpired)
+        } else {
+            let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
+            let policy = readPolicy(canLoad: false, deadline)
+            let response = await cluster.call(replica, message, timeout: RequestTimeout(deadline), waiting: policy)
+            if case .value(let value, _, _) = response {
+                found = value
+            }
+        }
+        guard var found else {
+            try Task.checkCancellation()
+            return nil
+        }
+        found.source = .fallback  // This also applies to a value from the local store.
+        found.isCacheable = false  // A replica may lag behind its unresponsive owner.
+        return found
     }
 
     private func localReplicaValue(_ key: HashedKey, owner: PeerID?, orExpired: Bool) -> FoundValue? {
@@ -316,7 +343,8 @@ package final class PrimaryBackupCache: Consistency {
         if let owner, owner != cluster.me {
             isCurrent = cluster.isRecentlyConnected(owner)
         }
-        guard primaryResolver.isLocalReplicaUsable(key.hash), isCurrent else { return nil }
+        let isPromoted = !orExpired && replicator.servesHitsAsPromotedReplica(key.hash, of: cache)
+        guard isPromoted || primaryResolver.isLocalReplicaUsable(key.hash), isCurrent else { return nil }
         return entries.storedValue(key, orExpired: orExpired)
     }
 }

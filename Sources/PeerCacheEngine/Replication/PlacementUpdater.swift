@@ -98,6 +98,7 @@ package final class PlacementUpdater: Sendable {
         var moved: [Slot] = []
         if change.reassignsSlots {
             moved = Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) }
+            replicator.recordFailedOwners(of: old, in: routing)
         }
 
         // An observer holds no slots and does not vote.

@@ -2,6 +2,7 @@
 final class ReplicaServer: Sendable {
     private let cluster: Cluster
     private let cache: CacheDescriptor
+    private let replicator: Replicator
     private let coherence: NearCoherence
     private let observers: [any WriteObserver]
     private let entries: CacheEntries
@@ -13,6 +14,7 @@ final class ReplicaServer: Sendable {
     init(
         cluster: Cluster,
         cache: CacheDescriptor,
+        replicator: Replicator,
         coherence: NearCoherence,
         observers: [any WriteObserver],
         entries: CacheEntries,
@@ -23,6 +25,7 @@ final class ReplicaServer: Sendable {
     ) {
         self.cluster = cluster
         self.cache = cache
+        self.replicator = replicator
         self.coherence = coherence
         self.observers = observers
         self.entries = entries
@@ -35,7 +38,8 @@ final class ReplicaServer: Sendable {
     /// Answers a caller that cannot reach the owner. This never loads the key. If this replica may have missed a write, it reports a miss.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
         let isOwnerConnected = isConnectedToOwner(of: request.hash)
-        guard primaryResolver.isLocalReplicaUsable(request.hash), isOwnerConnected else {
+        let isPromoted = !allowsExpired && replicator.servesHitsAsPromotedReplica(request.hash, of: cache)
+        guard isPromoted || primaryResolver.isLocalReplicaUsable(request.hash), isOwnerConnected else {
             request.reply.send(.absent())
             return
         }

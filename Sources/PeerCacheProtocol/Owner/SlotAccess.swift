@@ -23,8 +23,11 @@ package struct SlotAccess: Sendable {
     /// Whether this peer has an up-to-date copy of the slot and may answer reads from it. This applies to both owners and replicas.
     /// - Parameter isReplica: Whether the placement makes this peer a replica of the slot. That depends on the cache's `copies`.
     package func isReadable(isReplica: Bool) -> Bool {
-        isReplica && availability != .unavailable && holdsLease
+        isReplica && (availability == .owner || availability == .replica) && holdsLease
     }
+
+    /// Whether this peer is taking the slot over from a failed owner, with a copy that was in sync until the failure.
+    package var isPromotedReplica: Bool { availability == .promotedReplica && holdsLease }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
     package func admit(isOwner: Bool) -> Admission {

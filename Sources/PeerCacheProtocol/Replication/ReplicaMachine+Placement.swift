@@ -117,7 +117,10 @@ extension ReplicaMachine {
             if let oldOwner, oldRank != Rank.owner {
                 addPreviousOwner(oldOwner, ifIn: change.presentPeers)
             }
-            if states[slot].phase != .owner {
+            let wasFirstReplica = oldRank == Rank.firstReplica && states[slot].published == .replica
+            if wasFirstReplica, let oldOwner, !change.presentPeers.contains(oldOwner) {
+                enter(.takingOver, slot, as: .promotedReplica, &effects)
+            } else if states[slot].phase != .owner {
                 enter(.takingOver, slot, &effects)
             }
             return false

@@ -110,6 +110,7 @@ extension ReplicaMachine {
             states[slot].copy = copy
             states[slot].needsTransfer = true
             if states[slot].rank == Rank.owner {
+                distrustPromotedReplica(slot, &effects)
                 affectsTakeover = true
             } else {
                 replicated.append(slot)

@@ -71,7 +71,17 @@ extension ReplicaMachine {
             states[slot].needsTransfer = true
             enter(.takingOver, slot, &effects)
         }
+        for slot in Slot.all {
+            distrustPromotedReplica(slot, &effects)
+        }
         restartTakeover(&effects)
+    }
+
+    /// Stops reads from a promoted replica, because it may lack more than the failed owner's last writes. This cancels the slot's plan.
+    mutating func distrustPromotedReplica(_ slot: Slot, _ effects: inout [Effect]) {
+        if states[slot].published == .promotedReplica {
+            enter(.takingOver, slot, &effects)
+        }
     }
 
     /// Starts a new round for every slot that is being taken over.
@@ -217,6 +227,9 @@ extension ReplicaMachine {
             }
             if isProvisional, !replacesEveryValue(plan) {
                 discardProvisionalEntries(of: slot, &effects)
+            }
+            if !plan.onlyAddsLastWrites {
+                distrustPromotedReplica(slot, &effects)
             }
             prepareOwnCopy(of: slot, for: plan, &effects)
             start(plan, for: slot, &effects)

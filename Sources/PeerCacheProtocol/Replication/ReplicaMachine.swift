@@ -193,7 +193,8 @@ package struct ReplicaMachine: Sendable {
     package var digest: UInt64 { placement.digest }
 
     /// Moves a slot to another phase, and cancels any transfer or poll that is in progress for it.
-    mutating func enter(_ phase: SlotState.Phase, _ slot: Slot, _ effects: inout [Effect]) {
+    /// - Parameter availability: What to publish instead of the phase's usual availability.
+    mutating func enter(_ phase: SlotState.Phase, _ slot: Slot, as availability: SlotAvailability? = nil, _ effects: inout [Effect]) {
         if let plan = states[slot].plan {
             setPlan(nil, of: slot)
             if let source = plan.steps.first?.source {
@@ -211,7 +212,7 @@ package struct ReplicaMachine: Sendable {
         state.phase = phase
         state.call = nil
         state.nextBucket = 0
-        let availability = state.availability(maxCopies: maxCopies)
+        let availability = availability ?? state.availability(maxCopies: maxCopies)
         if availability != state.published {
             state.published = availability
             effects.append(.publish(slot, availability))

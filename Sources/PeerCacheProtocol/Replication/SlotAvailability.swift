@@ -6,4 +6,6 @@ package enum SlotAvailability: UInt8, Sendable {
     case replica = 1
     /// This peer serves reads and writes.
     case owner = 2
+    /// This peer was the first replica of an owner that has failed, and is taking the slot over. The copy is as current as it was before.
+    case promotedReplica = 3
 }

@@ -22,6 +22,15 @@ package struct TransferPlan: Hashable, Sendable {
     package var ownCoverage: StaleCoverage?
     /// The description of the local copy after the last step.
     package var result: SlotCopy
+
+    /// Whether the local copy is the best one, and can lack only the writes that its owner was replicating when it failed.
+    var onlyAddsLastWrites: Bool {
+        guard ownCoverage == nil else { return false }
+        return steps.allSatisfy { step in
+            guard case .merge = step.mode else { return false }
+            return true
+        }
+    }
 }
 
 extension TransferPlan {

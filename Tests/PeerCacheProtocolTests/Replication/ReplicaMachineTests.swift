@@ -119,7 +119,7 @@ import PeerCacheTestTraits
         try cluster.setPlacement([0, 1])
         let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) })
         cluster.run { !$0.isPull }
-        #expect(cluster.availability(of: slot, at: successor) == .unavailable)
+        #expect(cluster.availability(of: slot, at: successor) == .promotedReplica)
         cluster.run()
         let modes = cluster.pages.filter { $0.to == successor }.compactMap { $0.modes[slot] }
         #expect(modes.count == 1)

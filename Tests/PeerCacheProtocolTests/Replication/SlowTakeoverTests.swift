@@ -19,11 +19,36 @@ import PeerCacheTestTraits
         let replica = 1 - successor
 
         cluster.run(seconds: 5) { $0.to != replica || (reportsInTime && !$0.isPull) }
-        #expect(cluster.availability(of: slot, at: successor) == .unavailable)
+        #expect(cluster.availability(of: slot, at: successor) == .promotedReplica)
 
         cluster.run()
         #expect(cluster.pages.contains { $0.from == replica && $0.to == successor && $0.slots.contains(slot) })
         #expect(cluster.availability(of: slot, at: successor) == .owner)
+    }
+
+    @Test(arguments: [false, true]) func replicaThatMayBeStaleIsNotReadDuringItsTakeover(learnsBeforeCrash: Bool) throws {
+        var cluster = MachineCluster(peers: 3, copies: [2])
+        try cluster.setPlacement([0, 1, 2])
+        cluster.run()
+        let slots = cluster.slots(ownedBy: 2)
+        let notice = ReplicaMachine.Input.missed(SlotSet(slots), reportedBy: cluster.ids[2])
+        func isPromoted(_ peer: Int) -> Bool {
+            slots.contains { cluster.availability(of: $0, at: peer) == .promotedReplica }
+        }
+
+        if learnsBeforeCrash {
+            cluster.handle(notice, at: 0)
+        }
+        try cluster.setPlacement([0, 1])
+        if !learnsBeforeCrash {
+            cluster.handle(notice, at: 0)
+        }
+        #expect(!isPromoted(0))
+
+        #expect(isPromoted(1))
+        cluster.handle(.leaseStatus(.lapsed), at: 1)
+        cluster.handle(.leaseStatus(.held), at: 1)
+        #expect(!isPromoted(1))
     }
 
     /// In a rolling deploy, a new peer starts while the remaining peers are still fetching slots from a peer that is leaving.

@@ -14,7 +14,12 @@ struct WaitingTakeover {
     /// Lets the awaited member answer.
     let release: () -> Void
 
-    static func run(logger: Logger = testConfiguration().logger, _ body: (WaitingTakeover) async throws -> Void) async throws {
+    /// - Parameter prepare: Receives the three peers while the cluster is healthy. The last one will crash.
+    static func run(
+        logger: Logger = testConfiguration().logger,
+        prepare: ([CachePeer]) async throws -> Void = { _ in },
+        _ body: (WaitingTakeover) async throws -> Void
+    ) async throws {
         @Sendable func configure(_ configuration: inout CachePeerConfiguration) {
             configuration = testConfiguration()
             configuration.logger = logger
@@ -24,6 +29,8 @@ struct WaitingTakeover {
             kind == .slotReport && withholdsReports.withLock(\.self) ? nil : .ok
         }
         try await withTestCluster(3, configure: configure) { cluster in
+            try await prepare(cluster.peers)
+            try await cluster.settle()
             let survivors = Array(cluster.peers.prefix(2))
             try await ScriptedPeer.join(survivors[0], weight: 0, script: script) { awaited, _ in
                 try await eventually("all peers are connected") {

@@ -46,6 +46,7 @@ struct OwnerLayer {
         replicaServer = ReplicaServer(
             cluster: local.cluster,
             cache: local.descriptor,
+            replicator: services.replicator,
             coherence: services.coherence,
             observers: definition.observers,
             entries: local.entries,
