@@ -17,7 +17,7 @@ struct CheckAudit: Check {
         }
 
         let earlierReports = try await Self.reportCount(of: clients)
-        _ = try await first.page(id)
+        try await CachedPages.fill(id, through: first)
         try await first.addStarInDatabase(id)
         let start = ContinuousClock.now
         let wasStale = try await first.page(id).html.contains("0 stars")
@@ -31,11 +31,16 @@ struct CheckAudit: Check {
         let delay = ContinuousClock.now - start
 
         let newReports = try await Self.reportCount(of: clients) - earlierReports
+        let deadline = ContinuousClock.now + CheckUpdate.stalenessWhenBusyMax
         let pages = try await clients.asyncMap { try await $0.page(id) }
         let freshPages = pages.count { $0.html.contains("1 stars") }
+        let becameFresh = try await clients.asyncMap { client in
+            try await CachedPages.poll(id, through: client, deadline: deadline) { $0.html.contains("1 stars") }
+        }
         let wasReportedOnce = earlierReports == 0 && newReports == 1
         return CheckOutcome(
-            passed: wasStale && wasReportedOnce && freshPages == clients.count,
+            passed: wasStale && wasReportedOnce && !becameFresh.contains(false),
+            speedTarget: SpeedTarget(name: "the page changes as soon as it is reported", isMet: freshPages == clients.count),
             detail: """
                 the page was \(wasStale ? "stale" : "not stale") after the change; \
                 \(earlierReports) reports before it, \(newReports) after \(delay.inSeconds); \

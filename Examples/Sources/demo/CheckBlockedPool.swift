@@ -21,7 +21,7 @@ struct CheckBlockedPool: Check {
         let victim = environment.shops.all[0]
         let others = environment.shops.all.filter { $0 !== victim }
         let ids = try environment.takeProducts(Self.products)
-        let owned = try await environment.owned(by: victim, of: ids, asking: others[0])
+        let owned = try await environment.explanations(of: Array(ids), asking: others[0]).owned(by: victim)
         let failures = FailureWatch(others)
 
         let start = ContinuousClock.now

@@ -26,6 +26,8 @@ struct CheckCoordination: Check {
         var exitSummary: String
         var takeoverTime: Duration
         var logins: [HTTPResponseStatus]
+        /// The number of logins that an instance counted on its own, because the owner was slow.
+        var localLogins: Int
         var claims: [HTTPResponseStatus]
         var subscribers: Int
         var warnedSubscribers: Int
@@ -43,6 +45,7 @@ struct CheckCoordination: Check {
 
         // Each user logs in once at every instance, and the victim claims every report.
         var logins = try await Self.post(Self.loginPaths, to: shops)
+        var localLogins = try await ShopCounter.localLoginCounts.total(of: [victim])
         var claims = try await Self.post(Self.reportPaths, to: [victim])
         try await Self.announce("before", at: victim, to: shops)
         try await Task.sleep(for: CachedProducts.replicationDelay)
@@ -63,6 +66,7 @@ struct CheckCoordination: Check {
         }
         let newJob = try await Self.waitForJob(among: survivors)
         let takeoverTime = ContinuousClock.now - killedAt
+        localLogins += try await ShopCounter.localLoginCounts.total(of: survivors)
 
         let findings = Findings(
             oldJob: oldJob,
@@ -70,6 +74,7 @@ struct CheckCoordination: Check {
             exitSummary: status.summary,
             takeoverTime: takeoverTime,
             logins: logins,
+            localLogins: localLogins,
             claims: claims,
             subscribers: survivors.count,
             warnedSubscribers: try await Self.countWarnedSubscribers(among: survivors)
@@ -79,12 +84,11 @@ struct CheckCoordination: Check {
 
     private static func outcome(of seen: Findings) -> CheckOutcome {
         let hasHigherToken = seen.newJob.token > seen.oldJob.token
-        let jobMoved = hasHigherToken && seen.takeoverTime <= takeoverLimit
 
         let allowed = seen.logins.count { $0 == .noContent }
         let denied = seen.logins.count { $0 == .tooManyRequests }
         let limit = loginPaths.count * loginsPerUserMax
-        let limitHeld = allowed == limit && allowed + denied == seen.logins.count
+        let limitHeld = (limit...limit + seen.localLogins).contains(allowed) && allowed + denied == seen.logins.count
 
         let granted = seen.claims.count { $0 == .created }
         let refused = seen.claims.count { $0 == .conflict }
@@ -92,11 +96,15 @@ struct CheckCoordination: Check {
 
         let allWereWarned = seen.warnedSubscribers == seen.subscribers
         return CheckOutcome(
-            passed: jobMoved && limitHeld && claimsHeld && allWereWarned,
+            passed: hasHigherToken && limitHeld && claimsHeld && allWereWarned,
+            speedTarget: SpeedTarget(
+                name: "the job moves within \(takeoverLimit.inSeconds), and the login limit is exact",
+                isMet: seen.takeoverTime <= takeoverLimit && allowed == limit
+            ),
             detail: """
                 \(seen.oldJob.shop.name) (\(seen.exitSummary)): the job moved to \(seen.newJob.shop.name) \
                 within \(seen.takeoverTime.inMilliseconds()) with a \(hasHigherToken ? "higher" : "stale") token, \
-                \(allowed) of \(seen.logins.count) logins were allowed (the limit is \(limit)), \
+                \(allowed) of \(seen.logins.count) logins were allowed (the limit is \(limit), \(seen.localLogins) were counted locally), \
                 \(granted) of \(seen.claims.count) claims for \(reportPaths.count) reports were granted, \
                 announcements arrived before and after the kill, \
                 and \(seen.warnedSubscribers) of \(seen.subscribers) subscribers were told of a possible loss

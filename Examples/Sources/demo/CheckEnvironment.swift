@@ -79,27 +79,31 @@ final class CheckEnvironment: Sendable {
         return counts
     }
 
-    /// Returns the products in `ids` that `shop` owns. The owner of each product is looked up through the shop `other`.
-    @concurrent func owned(by shop: ShopProcess, of ids: ClosedRange<Int>, asking other: ShopProcess) async throws -> [Int] {
-        let owned = try await withThrowingTaskGroup(of: [Int].self) { group in
+    /// Asks a shop where each of the products is cached.
+    @concurrent func explanations(of ids: [Int], asking shop: ShopProcess) async throws -> [Int: ShopExplanation] {
+        try await withThrowingTaskGroup(of: [Int: ShopExplanation].self) { group in
             for worker in 0..<Self.workerCount {
                 group.addTask {
-                    let client = ShopClient(other)
-                    var owned: [Int] = []
-                    for id in stride(from: ids.lowerBound + worker, through: ids.upperBound, by: Self.workerCount) {
-                        let explanation = try await client.explanation(id)
-                        if explanation.owner == shop.peer {
-                            owned.append(id)
-                        }
+                    let client = ShopClient(shop)
+                    var explanations: [Int: ShopExplanation] = [:]
+                    for index in stride(from: worker, to: ids.count, by: Self.workerCount) {
+                        explanations[ids[index]] = try await client.explanation(ids[index])
                     }
-                    return owned
+                    return explanations
                 }
             }
-            return try await group.reduce(into: []) { $0 += $1 }
+            return try await group.reduce(into: [:]) { all, part in all.merge(part) { first, _ in first } }
         }
+    }
+}
+
+extension [Int: ShopExplanation] {
+    /// Returns the products that `shop` owns, and throws if there are none.
+    func owned(by shop: ShopProcess) throws -> [Int] {
+        let owned = filter { $0.value.owner == shop.peer }
         guard !owned.isEmpty else {
-            throw CheckSetupError(description: "\(shop.name) (\(shop.peer)) owns none of \(ids.count) products")
+            throw CheckSetupError(description: "\(shop.name) (\(shop.peer)) owns none of \(count) products")
         }
-        return owned
+        return owned.keys.sorted()
     }
 }

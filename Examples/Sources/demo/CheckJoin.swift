@@ -32,7 +32,8 @@ struct CheckJoin: Check {
         let hitRatio = Double(hits) / Double(max(1, reads))
         let failed = failures.count + newShop.recorder.totals.failures
         return CheckOutcome(
-            passed: failed == 0 && hits > 0 && hitRatio >= Self.hitRatioMin,
+            passed: failed == 0 && hits > 0,
+            speedTarget: SpeedTarget(name: "at least \(percent(Self.hitRatioMin)) hits", isMet: hitRatio >= Self.hitRatioMin),
             detail: """
                 \(newShop.name) was listening after \(timeToListen.inMilliseconds()), \
                 all \(environment.shops.all.count) instances were ready and owned keys after \(timeToJoin.inMilliseconds()), \

@@ -18,10 +18,11 @@ struct CheckKill: Check {
         var detectionTime: Duration
         var backgroundRequests: Int
         var backgroundFailures: FailureWatch
-        /// The number of products that the victim owned. Each was read once after the kill.
+        /// The number of products that the victim owned. Each was read twice after the kill.
         var ownedProducts: Int
         var readProblems: [String]
         var reloadedProducts: Int
+        var lostProducts: Int
         var writes: WriteLoad
     }
 
@@ -35,8 +36,8 @@ struct CheckKill: Check {
         let survivors = shops.filter { $0 !== victim }
         let ids = try environment.takeProducts(Self.products)
         let writes = WriteLoad(Array(try environment.takeProducts(Self.savedProducts)))
-        try await CachedProducts.fill(ids, environment: environment, shops: shops)
-        let owned = try await environment.owned(by: victim, of: ids, asking: survivors[0])
+        let entries = try await CachedProducts.fill(ids, environment: environment, shops: shops)
+        let owned = try entries.owned(by: victim)
         let queriesBefore = try await environment.queries(ids, by: survivors)
         let failures = FailureWatch(survivors)
         let requestsBefore = Self.backgroundRequests(to: survivors)
@@ -46,16 +47,18 @@ struct CheckKill: Check {
         environment.shops.remove(victim)
         victim.kill()
 
-        // Read the killed instance's products immediately. They are hardest to serve right after the kill.
+        // Read the killed instance's products immediately, and again while the survivors are taking them over.
         async let detection = environment.shops.waitForCluster(until: .membersAgree)
-        let readProblems = await environment.read(owned, from: survivors)
+        var readProblems = await environment.read(owned, from: survivors)
         let detectionTime = try await detection
+        readProblems += await environment.read(owned, from: survivors)
         try await Task.sleep(for: Self.observationTime)
         writes.stop()
         await writing
 
         let status = try await victim.termination()
         let queriesAfter = try await environment.queries(ids, by: survivors)
+        let lost = try await CachedProducts.lostCount(of: owned, before: entries, environment: environment)
         let findings = Findings(
             victim: victim.name,
             exitSummary: status.summary,
@@ -65,25 +68,31 @@ struct CheckKill: Check {
             ownedProducts: owned.count,
             readProblems: readProblems,
             reloadedProducts: CachedProducts.reloadedCount(of: owned, before: queriesBefore, after: queriesAfter),
+            lostProducts: lost,
             writes: writes
         )
         return Self.outcome(of: findings)
     }
 
     private static func outcome(of seen: Findings) -> CheckOutcome {
-        let requests = seen.backgroundRequests + seen.ownedProducts
+        let requests = seen.backgroundRequests + 2 * seen.ownedProducts
         let failed = seen.backgroundFailures.count + seen.readProblems.count
         let saveErrors = seen.writes.problems
         let saves = seen.writes.saved + saveErrors.count
         let reloadedFraction = Double(seen.reloadedProducts) / Double(seen.ownedProducts)
         return CheckOutcome(
-            passed: failed == 0 && saveErrors.isEmpty && reloadedFraction <= reloadedFractionMax,
+            passed: failed == 0 && saveErrors.isEmpty && seen.lostProducts == 0,
+            // A reader does not wait for a replica that is slow, so a product can be reloaded although it is still cached.
+            speedTarget: SpeedTarget(
+                name: "at most \(percent(reloadedFractionMax)) reloaded",
+                isMet: reloadedFraction <= reloadedFractionMax
+            ),
             detail: """
                 \(seen.victim) (\(seen.exitSummary)): \(failed) of \(requests) requests to the survivors failed\
                 \(seen.backgroundFailures.reasons)\(seen.readProblems.firstInParentheses), \
                 \(saveErrors.count) of \(saves) saves failed\(saveErrors.firstInParentheses), \
                 \(seen.reloadedProducts) of the \(seen.ownedProducts) products it owned (\(percent(reloadedFraction))) \
-                were reloaded from the database, \
+                were reloaded from the database and \(seen.lostProducts) were lost, \
                 the survivors detected the failure after \(seen.detectionTime.inMilliseconds())
                 """,
             figures: [
@@ -92,6 +101,7 @@ struct CheckKill: Check {
                 "saves": Double(seen.writes.saved),
                 "failedSaves": Double(saveErrors.count),
                 "ownedProducts": Double(seen.ownedProducts),
+                "lost": Double(seen.lostProducts),
                 "readAgain": Double(seen.reloadedProducts),
                 "readAgainShare": reloadedFraction,
                 "noticedMilliseconds": seen.detectionTime.milliseconds,

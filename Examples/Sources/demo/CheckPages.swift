@@ -11,6 +11,7 @@ struct CheckPages: Check {
     func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
         let clients = environment.shops.all.map { ShopClient($0) }
         var stale = 0
+        var overdue = 0
         var needlessRenders = 0
         for update in 0..<Self.updates {
             let ids = try environment.takeProducts(Self.pagesPerProduct + 1)
@@ -23,10 +24,18 @@ struct CheckPages: Check {
             var product = try await writer.product(unrelatedPage - 1)
             product.name = "Renamed product \(product.id)"
             try await writer.update(product)
+            let deadline = ContinuousClock.now + CheckUpdate.stalenessWhenBusyMax
 
             for client in clients {
-                let pages = try await affectedPages.asyncMap { try await client.page($0) }
-                stale += pages.count { !$0.html.contains(product.name) }
+                for id in affectedPages {
+                    let isOverdue = ContinuousClock.now >= deadline
+                    guard try await !client.page(id).html.contains(product.name) else { continue }
+                    stale += 1
+                    let isFresh = try await CachedPages.poll(id, through: client, deadline: deadline) { $0.html.contains(product.name) }
+                    if isOverdue || !isFresh {
+                        overdue += 1
+                    }
+                }
                 let unrelated = try await client.page(unrelatedPage)
                 if !unrelated.isHit {
                     needlessRenders += 1
@@ -36,9 +45,12 @@ struct CheckPages: Check {
 
         let reads = Self.updates * Self.pagesPerProduct * clients.count
         return CheckOutcome(
-            passed: stale == 0 && needlessRenders == 0,
+            passed: overdue == 0,
+            // If an instance is slow, its removals are queued, and the others render its pages themselves.
+            speedTarget: SpeedTarget(name: "pages change at once, and others stay cached", isMet: stale == 0 && needlessRenders == 0),
             detail: """
                 \(Self.updates) products renamed, each shown on \(Self.pagesPerProduct) pages: \(stale) of \(reads) first reads stale, \
+                \(overdue) still stale after \(CheckUpdate.stalenessWhenBusyMax.inSeconds), \
                 \(needlessRenders) unrelated pages rendered again
                 """,
             figures: ["reads": Double(reads), "stalePages": Double(stale), "needlessRenders": Double(needlessRenders)]
@@ -48,7 +60,7 @@ struct CheckPages: Check {
     private static func cachePages(_ ids: ClosedRange<Int>, on clients: [ShopClient]) async throws {
         for id in ids {
             for client in clients {
-                _ = try await client.page(id)
+                try await CachedPages.fill(id, through: client)
             }
         }
     }

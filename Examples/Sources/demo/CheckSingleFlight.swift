@@ -23,6 +23,7 @@ struct CheckSingleFlight: Check {
             connections.append(try await shop.connect())
         }
 
+        let localLoadsBefore = try await ShopCounter.localLoads.total(of: shops)
         var succeeded = 0
         var durations: [Duration] = []
         for id in ids {
@@ -36,8 +37,12 @@ struct CheckSingleFlight: Check {
         let maxQueries = ids.map { queries[$0, default: 0] }.max() ?? 0
         let totalQueries = queries.values.reduce(0, +)
         let requests = Self.rounds * Self.callers
+        // An instance that finds the owner slow loads the product itself. Nothing else may cause a second query.
+        let localLoads = try await ShopCounter.localLoads.total(of: shops) - localLoadsBefore
+        let expectedQueries = Self.rounds...(Self.rounds + localLoads)
         return CheckOutcome(
-            passed: succeeded == requests && totalQueries == Self.rounds && maxQueries == 1,
+            passed: succeeded == requests && expectedQueries.contains(totalQueries),
+            speedTarget: SpeedTarget(name: "one query per product", isMet: maxQueries == 1),
             detail: """
                 \(Self.rounds) products, \(Self.callers) concurrent requests each across \(shops.count) instances: \
                 \(succeeded) of \(requests) succeeded, \(totalQueries) database queries, at most \(maxQueries) per product, \

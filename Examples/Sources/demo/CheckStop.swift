@@ -17,8 +17,8 @@ struct CheckStop: Check {
         let leaving = shops[0]
         let others = Array(shops.dropFirst())
         let ids = try environment.takeProducts(Self.products)
-        try await CachedProducts.fill(ids, environment: environment, shops: shops)
-        let owned = try await environment.owned(by: leaving, of: ids, asking: others[0])
+        let entries = try await CachedProducts.fill(ids, environment: environment, shops: shops)
+        let owned = try entries.owned(by: leaving)
         let queriesBefore = try await environment.queries(ids, by: others)
         let failures = FailureWatch(others)
         let ownFailures = FailureWatch([leaving])
@@ -36,16 +36,17 @@ struct CheckStop: Check {
         let queriesAfter = try await environment.queries(ids, by: others)
 
         let reloaded = CachedProducts.reloadedCount(of: owned, before: queriesBefore, after: queriesAfter)
+        let lost = try await CachedProducts.lostCount(of: owned, before: entries, environment: environment)
         let failed = failures.count + problems.count
         let exitedCleanly = status == .exited(0)
         return CheckOutcome(
-            passed: failed == 0 && exitedCleanly,
+            passed: failed == 0 && lost == 0 && exitedCleanly,
             detail: """
                 \(leaving.name) exited after \(timeToStop.inMilliseconds()) (\(status.summary)), \
                 the others saw it leave after \(detectionTime.inMilliseconds()), \
                 \(failed) requests to them failed\(failures.reasons)\(problems.firstInParentheses), \
                 \(ownFailures.count) requests to \(leaving.name) failed; \
-                \(reloaded) of the \(owned.count) products it owned were reloaded from the database
+                \(reloaded) of the \(owned.count) products it owned were reloaded from the database and \(lost) were lost
                 """,
             figures: [
                 "stoppedMilliseconds": timeToStop.milliseconds,
@@ -53,6 +54,7 @@ struct CheckStop: Check {
                 "failedRequests": Double(failed),
                 "failedAtLeaving": Double(ownFailures.count),
                 "ownedProducts": Double(owned.count),
+                "lost": Double(lost),
                 "readAgain": Double(reloaded),
                 "exitStatusIsZero": exitedCleanly ? 1 : 0,
             ]

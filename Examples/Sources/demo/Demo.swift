@@ -14,6 +14,12 @@ struct Demo: AsyncParsableCommand {
     @Flag(help: "Print one JSON object per check and nothing else.")
     var json = false
 
+    @Flag(help: "Print every refresh of the traffic table, even if the output is not a terminal.")
+    var verbose = false
+
+    @Flag(help: "Fail a check that misses its speed target, even if other programs keep the machine busy.")
+    var enforceSpeed = false
+
     @Option(help: "Time limit in seconds (30...3600). Checks that have not finished by then fail.")
     var seconds = Int(Build.current.defaultTimeLimit.components.seconds)
 
@@ -57,7 +63,7 @@ struct Demo: AsyncParsableCommand {
 
     func run() async throws {
         let signals = await UnixSignalsSequence(trapping: .sigint, .sigterm, .sighup)
-        let screen = Screen(isQuiet: json)
+        let screen = Screen(isQuiet: json, isVerbose: verbose)
         let report = Report(screen: screen)
         let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-demo-\(UUID().uuidString)").path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)

@@ -24,6 +24,8 @@ struct DemoRun: Sendable {
     private let shops: Shops
     private let environment: CheckEnvironment
     private let requestsPerSecond: Int
+    private let seed: UInt64
+    private let enforcesSpeed: Bool
     private let warmUp: Duration
 
     /// The shop's 20,000 products are split in two. The traffic uses most of them, and the rest stay uncached until a check needs them.
@@ -35,6 +37,8 @@ struct DemoRun: Sendable {
         self.screen = screen
         self.report = report
         requestsPerSecond = demo.rate
+        seed = demo.seed
+        enforcesSpeed = demo.enforceSpeed
         warmUp = Self.warmUp(timeLimit: .seconds(demo.seconds))
         let settings = ShopProcess.Settings(
             executable: Self.shopExecutable,
@@ -86,6 +90,7 @@ struct DemoRun: Sendable {
             }
 
             try await Task.sleep(for: warmUp)
+            screen.printLatestTable()
             for check in Self.checks {
                 screen.printMessage("Next: (\(check.letter)) \(check.name) …")
                 report.add(try await result(of: check))
@@ -100,7 +105,7 @@ struct DemoRun: Sendable {
 
         let timeToForm = try await shops.waitForCluster(timeout: Self.startupTimeout)
         screen.printMessage(
-            "Cluster formed in \(timeToForm.inMilliseconds()). Target for background traffic: \(requestsPerSecond) requests/s."
+            "Cluster formed in \(timeToForm.inMilliseconds()). Background traffic: up to \(requestsPerSecond) requests/s, seed \(seed)."
         )
         let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
         screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
@@ -109,14 +114,11 @@ struct DemoRun: Sendable {
     /// Runs one check and turns its errors into a failed result. Throws only on cancellation, in which case the check has no result.
     private func result(of check: any Check) async throws -> CheckResult {
         do {
+            let before = CPUSample(shops: shops.all)
             let outcome = try await check.run(environment)
-            return CheckResult(
-                check: check.letter,
-                name: check.name,
-                passed: outcome.passed,
-                detail: outcome.detail,
-                figures: outcome.figures
-            )
+            let after = CPUSample(shops: shops.all)
+            let share = before.flatMap { after?.otherProgramsShare(since: $0) }
+            return CheckResult(of: check, outcome: outcome, otherProgramsShare: share, enforcesSpeed: enforcesSpeed)
         } catch {
             try Task.checkCancellation()
             return CheckResult(check: check.letter, name: check.name, passed: false, detail: "\(error)", figures: [:])

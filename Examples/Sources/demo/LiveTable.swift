@@ -28,7 +28,7 @@ struct LiveTable {
 
     /// Explains the columns. It is printed once, before the table first appears.
     static let legend = """
-        The table shows the background traffic, refreshed every second:
+        The table shows the background traffic of one second. It is refreshed on a terminal, or with --verbose:
           members           cluster members that the instance sees
           requests/s        successful requests per second
           failed            requests that returned an error or timed out since the last refresh (not failed checks)
@@ -37,8 +37,7 @@ struct LiveTable {
           database/s        database queries per second
           p50, p99          latency of successful requests, as the clients see it
         Expect failed requests in (g), where uncached products cannot be loaded, and in (h), where requests to the paused instance time out.
-        Early in (h), the other instances briefly drop to about 0 requests/s and show a high p99. Their reads of the paused instance's keys
-        wait until it is found to be unresponsive, and each client waits for its response before it sends another request.
+        The other instances keep serving in (h) and (l). They read the sick instance's keys from a replica or the database.
         """
 
     /// Refreshes the table until the task is cancelled.

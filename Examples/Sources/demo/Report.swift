@@ -1,17 +1,5 @@
 import Synchronization
 
-/// The result of one check as it appears in the report and in the JSON output.
-struct CheckResult: Encodable, Sendable {
-    /// The letter that identifies the check.
-    var check: String
-    var name: String
-    var passed: Bool
-    /// A human-readable summary of the measurements, or the reason why the check could not run.
-    var detail: String
-    /// The measurements in machine-readable form. Each name includes its unit, if there is one.
-    var figures: [String: Double]
-}
-
 /// Collects the results of the checks in the order in which they finish, and prints them.
 final class Report: Sendable {
     private let screen: Screen
@@ -23,7 +11,7 @@ final class Report: Sendable {
 
     func add(_ result: CheckResult) {
         results.withLock { $0.append(result) }
-        screen.printMessage(Self.line(result))
+        screen.printMessage("\(Self.line(result)): \(result.detail)")
     }
 
     /// Marks every check that has no result as failed.
@@ -52,18 +40,17 @@ final class Report: Sendable {
             screen.printMessage(Self.line(result))
         }
         screen.printMessage("")
-        screen.printMessage(Self.failedColumnNote)
+        screen.printMessage(Self.nextSteps)
     }
 
-    /// Explains why the table can show failed requests even though every check passes.
-    private static let failedColumnNote = """
-        The table's "failed" column counts background requests, not checks, so it can be above zero when every check passes.
-        Checks (d), (e) and (f) fail if a background request fails on an instance that stays up. The others count only their own requests.
-        Background failures are expected in (g), for uncached products, and in (h), for requests to the paused instance.
+    private static let nextSteps = """
+        To keep a cluster running and try it by hand, run Examples/run-cluster and connect with redis-cli.
+        To do that with these shops and curl, see "Running the shop manually" in Examples/README.md.
         """
 
     private static func line(_ result: CheckResult) -> String {
         let verdict = result.passed ? "passed" : "FAILED"
-        return "\(verdict) (\(result.check)) \(result.name): \(result.detail)"
+        let remark = result.passed && result.missedSpeedTarget != nil ? " (slow: the machine was busy)" : ""
+        return "\(verdict) (\(result.check)) \(result.name)\(remark)"
     }
 }

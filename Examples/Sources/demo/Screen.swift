@@ -10,13 +10,17 @@ final class Screen: Sendable {
 
     private let isTerminal: Bool
     private let isQuiet: Bool
-    /// The lines of the table that is on the screen. Its lock also keeps the output of different tasks apart.
+    private let isVerbose: Bool
+    /// The lines of the latest table. Its lock also keeps the output of different tasks apart.
     private let table = Mutex<[String]>([])
     private let linesSinceHeader = Mutex(Screen.linesPerHeader)
 
-    /// - Parameter isQuiet: Whether to suppress everything except JSON objects.
-    init(isQuiet: Bool) {
+    /// - Parameters:
+    ///   - isQuiet: Whether to suppress everything except JSON objects.
+    ///   - isVerbose: Whether to print every refresh of the table if the output is not a terminal.
+    init(isQuiet: Bool, isVerbose: Bool) {
         self.isQuiet = isQuiet
+        self.isVerbose = isVerbose
         isTerminal = isatty(STDOUT_FILENO) == 1
     }
 
@@ -32,16 +36,24 @@ final class Screen: Sendable {
         }
     }
 
-    /// Redraws the table if the output is a terminal. Otherwise, prints the rows and repeats the header periodically.
+    /// Redraws the table if the output is a terminal. Otherwise, prints the rows only if the screen is verbose.
     func showTable(header: String, rows: [String]) {
         guard !isQuiet else { return }
         table.withLock { table in
             if isTerminal {
                 redraw(&table, with: [header] + rows)
-            } else {
+            } else if isVerbose {
                 append(rows, header: header)
+            } else {
+                table = [header] + rows
             }
         }
+    }
+
+    /// Prints the table once, if its refreshes are not shown.
+    func printLatestTable() {
+        guard !isTerminal else { return }
+        table.withLock { write(joined($0)) }
     }
 
     private func redraw(_ table: inout [String], with lines: [String]) {

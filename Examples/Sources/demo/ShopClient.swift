@@ -50,7 +50,7 @@ final class ShopClient {
         try await send(.POST, path).require(.noContent, request: "POST \(path)")
     }
 
-    func statistics(timeout: Duration = .seconds(2)) async throws -> ShopStatistics {
+    func statistics(timeout: Duration = HTTPConnection.defaultTimeout) async throws -> ShopStatistics {
         try await request(.GET, "/stats", timeout: timeout, as: ShopStatistics.self)
     }
 

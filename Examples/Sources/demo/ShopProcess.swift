@@ -156,6 +156,9 @@ final class ShopProcess: Sendable {
     /// The address of the cache's admin page as `host:port`, or nil if the shop is not listening yet.
     var adminAddress: String? { state.withLock { $0.adminAddress } }
 
+    /// The ID of the process while it is running.
+    var processID: pid_t? { state.withLock { $0.processID } }
+
     /// Whether the shop has started listening. Use `httpPort` to wait for that.
     var isListening: Bool { state.withLock { $0.isListening } }
 
