@@ -2,6 +2,8 @@
 struct Build {
     let defaultRate: Int
     let defaultTimeLimit: Duration
+    /// The pause between requests for a shop's status. Frequent requests would slow down the change that they wait for.
+    let pollInterval: Duration
     /// Tells the user what the figures are worth.
     let notice: String
 
@@ -9,9 +11,15 @@ struct Build {
     static let current = Build(
         defaultRate: 100,
         defaultTimeLimit: .seconds(600),
+        pollInterval: .milliseconds(100),
         notice: "This is a debug build, so the default load is light. For real figures, run: Examples/run-demo --release"
     )
     #else
-    static let current = Build(defaultRate: 3_000, defaultTimeLimit: .seconds(180), notice: "This is a release build.")
+    static let current = Build(
+        defaultRate: 3_000,
+        defaultTimeLimit: .seconds(180),
+        pollInterval: .milliseconds(5),
+        notice: "This is a release build."
+    )
     #endif
 }

@@ -4,6 +4,9 @@ import Foundation
 ///
 /// The load average would not do, because it includes the demo itself and the build that has just ended.
 struct CPUSample {
+    /// The machine is busy if other programs use at least this fraction of its CPU time.
+    static let busyShare = 0.25
+
     /// The columns of `/proc/stat` from `user` to `steal`, and among them `idle` and `iowait`.
     private static let machineColumns = 1...8
     private static let idleColumns = 4...5

@@ -11,7 +11,6 @@ struct CheckCoordination: Check {
     private static let loginsPerUserMax = 5
     private static let takeoverLimit = Duration.seconds(15)
     private static let pollTimeout = Duration.seconds(30)
-    private static let pollInterval = Duration.milliseconds(20)
 
     /// The shop that runs the singleton's job, and the job's fencing token.
     private struct Job {
@@ -179,7 +178,7 @@ struct CheckCoordination: Check {
             if let value = try await find() {
                 return value
             }
-            try await Task.sleep(for: pollInterval)
+            try await Task.sleep(for: Build.current.pollInterval)
         }
         throw CheckSetupError(description: failure)
     }

@@ -4,17 +4,21 @@ import Synchronization
 /// The environment in which checks run. It provides the shops and a supply of products that the background traffic never reads.
 final class CheckEnvironment: Sendable {
     /// The number of tasks that send requests when a check reads many products.
-    private static let workerCount = 16
+    private static let workersMax = 16
 
     let shops: Shops
     let screen: Screen
+    let throttle: Throttle
     private let freeProducts: Mutex<ClosedRange<Int>>
 
-    init(shops: Shops, screen: Screen, freeProducts: ClosedRange<Int>) {
+    init(shops: Shops, screen: Screen, throttle: Throttle, freeProducts: ClosedRange<Int>) {
         self.shops = shops
         self.screen = screen
+        self.throttle = throttle
         self.freeProducts = Mutex(freeProducts)
     }
+
+    private var workerCount: Int { throttle.reduced(Self.workersMax) }
 
     /// Makes sure that three instances are ready, so that a majority remains if one of them fails.
     func startMissingShops() async throws {
@@ -43,15 +47,15 @@ final class CheckEnvironment: Sendable {
     /// - Returns: A description of each failed read, at most one per product. The array is empty if every read returned the right product.
     @concurrent func read(_ ids: [Int], from shops: [ShopProcess]) async -> [String] {
         await withTaskGroup(of: [String].self) { group in
-            for worker in 0..<Self.workerCount {
-                group.addTask { await Self.read(ids, from: shops, asWorker: worker) }
+            for worker in 0..<workerCount {
+                group.addTask { await self.read(ids, from: shops, asWorker: worker) }
             }
             return await group.reduce(into: []) { $0 += $1 }
         }
     }
 
     /// Reads one worker's share of the products, and returns a description of each failed read.
-    private static func read(_ ids: [Int], from shops: [ShopProcess], asWorker worker: Int) async -> [String] {
+    private func read(_ ids: [Int], from shops: [ShopProcess], asWorker worker: Int) async -> [String] {
         let clients = shops.map { ShopClient($0) }
         var problems: [String] = []
         for index in stride(from: worker, to: ids.count, by: workerCount) {
@@ -82,11 +86,11 @@ final class CheckEnvironment: Sendable {
     /// Asks a shop where each of the products is cached.
     @concurrent func explanations(of ids: [Int], asking shop: ShopProcess) async throws -> [Int: ShopExplanation] {
         try await withThrowingTaskGroup(of: [Int: ShopExplanation].self) { group in
-            for worker in 0..<Self.workerCount {
+            for worker in 0..<workerCount {
                 group.addTask {
                     let client = ShopClient(shop)
                     var explanations: [Int: ShopExplanation] = [:]
-                    for index in stride(from: worker, to: ids.count, by: Self.workerCount) {
+                    for index in stride(from: worker, to: ids.count, by: self.workerCount) {
                         explanations[ids[index]] = try await client.explanation(ids[index])
                     }
                     return explanations

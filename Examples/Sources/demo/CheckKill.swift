@@ -7,6 +7,7 @@ struct CheckKill: Check {
     let name = "an instance is killed under load"
     private static let products = 600
     private static let savedProducts = 300
+    private static let writers = 16
     private static let reloadedFractionMax = 0.05
     /// How long the load continues after the survivors have detected the failure.
     private static let observationTime = Duration.seconds(2)
@@ -35,7 +36,7 @@ struct CheckKill: Check {
         let victim = shops[1]
         let survivors = shops.filter { $0 !== victim }
         let ids = try environment.takeProducts(Self.products)
-        let writes = WriteLoad(Array(try environment.takeProducts(Self.savedProducts)))
+        let writes = WriteLoad(Array(try environment.takeProducts(Self.savedProducts)), callers: environment.throttle.reduced(Self.writers))
         let entries = try await CachedProducts.fill(ids, environment: environment, shops: shops)
         let owned = try entries.owned(by: victim)
         let queriesBefore = try await environment.queries(ids, by: survivors)

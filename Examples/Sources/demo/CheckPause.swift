@@ -21,7 +21,7 @@ struct CheckPause: Check {
         try await environment.startMissingShops()
         let shops = environment.shops.all
         let owner = shops[0]
-        let ids = try await Self.counters(ownedBy: owner, among: Self.candidates)
+        let ids = try await Self.counters(ownedBy: owner, among: Self.candidates, atMost: environment.throttle.reduced(Self.countersMax))
         let load = IncrementLoad(ids)
 
         async let running: Void = load.run(through: shops)
@@ -88,10 +88,10 @@ struct CheckPause: Check {
         )
     }
 
-    private static func counters(ownedBy shop: ShopProcess, among ids: ClosedRange<Int>) async throws -> [Int] {
+    private static func counters(ownedBy shop: ShopProcess, among ids: ClosedRange<Int>, atMost limit: Int) async throws -> [Int] {
         let client = ShopClient(shop)
         var owned: [Int] = []
-        for id in ids where owned.count < countersMax {
+        for id in ids where owned.count < limit {
             if try await client.viewsExplanation(id).owner == shop.peer {
                 owned.append(id)
             }

@@ -13,9 +13,6 @@ struct CheckResult: Encodable, Sendable {
 }
 
 extension CheckResult {
-    /// The machine is busy if other programs use at least this fraction of its CPU time.
-    private static let busyShare = 0.25
-
     /// Judges an outcome. A missed speed target fails the check, unless the machine was busy and speed is not enforced.
     /// - Parameter otherProgramsShare: The fraction of the CPU time that other programs used during the check, if it is known.
     init(of check: any Check, outcome: CheckOutcome, otherProgramsShare: Double?, enforcesSpeed: Bool) {
@@ -28,7 +25,7 @@ extension CheckResult {
         if let otherProgramsShare {
             detail += " while other programs used \(percent(otherProgramsShare)) of the CPU"
         }
-        let wasBusy = (otherProgramsShare ?? 0) >= Self.busyShare
+        let wasBusy = (otherProgramsShare ?? 0) >= CPUSample.busyShare
         if enforcesSpeed || !wasBusy {
             passed = false
         }

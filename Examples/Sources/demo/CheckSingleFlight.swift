@@ -7,6 +7,8 @@ struct CheckSingleFlight: Check {
     let name = "one database query for a cold product"
     private static let rounds = 5
     private static let callers = 200
+    /// The last request of a round queues behind all the others.
+    private static let timeout = Duration.seconds(30)
 
     func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
         let shops = environment.shops.all
@@ -64,7 +66,7 @@ struct CheckSingleFlight: Check {
         await withTaskGroup(of: Bool.self) { group in
             for connection in connections {
                 group.addTask {
-                    let response = try? await connection.send(.GET, "/products/\(id)")
+                    let response = try? await connection.send(.GET, "/products/\(id)", timeout: timeout)
                     return response?.status == .ok
                 }
             }

@@ -25,7 +25,7 @@ struct CheckTwoWriters: Check {
             throw CheckSetupError(description: "\(problems.count) products could not be read: \(first)")
         }
 
-        try await Self.save(ids, through: shops)
+        try await Self.save(ids, through: shops, concurrentPairs: environment.throttle.reduced(Self.concurrentPairs))
         try await Task.sleep(for: Self.nearCacheExpiryDelay)
 
         var mismatches = 0
@@ -56,7 +56,7 @@ struct CheckTwoWriters: Check {
     }
 
     /// Saves each product through two instances concurrently. The pair of instances changes from one product to the next.
-    @concurrent private static func save(_ ids: [Int], through shops: [ShopProcess]) async throws {
+    @concurrent private static func save(_ ids: [Int], through shops: [ShopProcess], concurrentPairs: Int) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for worker in 0..<concurrentPairs {
                 group.addTask {

@@ -17,7 +17,7 @@ struct Demo: AsyncParsableCommand {
     @Flag(help: "Print every refresh of the traffic table, even if the output is not a terminal.")
     var verbose = false
 
-    @Flag(help: "Fail a check that misses its speed target, even if other programs keep the machine busy.")
+    @Flag(help: "Keep the full load, and fail a check that misses its speed target, even if other programs keep the machine busy.")
     var enforceSpeed = false
 
     @Option(help: "Time limit in seconds (30...3600). Checks that have not finished by then fail.")

@@ -47,14 +47,17 @@ struct DemoRun: Sendable {
             cluster: "demo-\(UUID().uuidString.prefix(8))",
             secret: UUID().uuidString
         )
+        let hasDefaultRate = demo.rate == Build.current.defaultRate
+        let throttle = Throttle(isEnabled: hasDefaultRate && !demo.enforceSpeed, screen: screen)
         let traffic = Traffic(
             zipf: Zipf(ids: Self.trafficProducts, exponent: demo.zipf, seed: demo.seed),
             seed: demo.seed,
             requestsPerSecond: demo.rate,
-            callersPerShop: demo.callers
+            callersPerShop: demo.callers,
+            throttle: throttle
         )
         shops = Shops(settings: settings, traffic: traffic)
-        environment = CheckEnvironment(shops: shops, screen: screen, freeProducts: Self.checkProducts)
+        environment = CheckEnvironment(shops: shops, screen: screen, throttle: throttle, freeProducts: Self.checkProducts)
     }
 
     /// The path of the `shop` executable, which is built next to the demo's own.
@@ -80,7 +83,9 @@ struct DemoRun: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { await shops.run() }
+            let start = CPUSample(shops: [])
             try await startCluster()
+            environment.throttle.update(otherProgramsShare: otherProgramsShare(since: start))
             try await shops.database.muteFeed()
 
             screen.printMessage(LiveTable.legend)
@@ -111,13 +116,18 @@ struct DemoRun: Sendable {
         screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
     }
 
+    private func otherProgramsShare(since start: CPUSample?) -> Double? {
+        guard let start, let now = CPUSample(shops: shops.all) else { return nil }
+        return now.otherProgramsShare(since: start)
+    }
+
     /// Runs one check and turns its errors into a failed result. Throws only on cancellation, in which case the check has no result.
     private func result(of check: any Check) async throws -> CheckResult {
+        let start = CPUSample(shops: shops.all)
+        defer { environment.throttle.update(otherProgramsShare: otherProgramsShare(since: start)) }
         do {
-            let before = CPUSample(shops: shops.all)
             let outcome = try await check.run(environment)
-            let after = CPUSample(shops: shops.all)
-            let share = before.flatMap { after?.otherProgramsShare(since: $0) }
+            let share = otherProgramsShare(since: start)
             return CheckResult(of: check, outcome: outcome, otherProgramsShare: share, enforcesSpeed: enforcesSpeed)
         } catch {
             try Task.checkCancellation()

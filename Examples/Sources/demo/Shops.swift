@@ -16,7 +16,6 @@ final class Shops: Sendable {
     /// The number of shops that a run starts with.
     static let initialCount = 3
     private static let pendingStartsMax = 16
-    private static let pollInterval = Duration.milliseconds(5)
 
     private let settings: ShopProcess.Settings
     private let traffic: Traffic
@@ -135,7 +134,7 @@ final class Shops: Sendable {
             } catch {
                 lastStatus = "\(error)"
             }
-            try await Task.sleep(for: pollInterval)
+            try await Task.sleep(for: Build.current.pollInterval)
         }
         throw NoCluster(name: shop.name, expectedMembers: members, lastStatus: lastStatus, timeout: timeout)
     }

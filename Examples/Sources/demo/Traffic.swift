@@ -12,6 +12,7 @@ final class Traffic: Sendable {
     private let seed: UInt64
     private let requestsPerSecond: Int
     private let callersPerShop: Int
+    private let throttle: Throttle
     private let activeShops = Mutex(0)
 
     /// One in this many requests reads several products at once.
@@ -24,11 +25,12 @@ final class Traffic: Sendable {
     /// The distance between the seeds of two ports. It is the most callers that a shop can have, so that no two callers share a seed.
     private static let seedsPerPort: UInt64 = 1_000
 
-    init(zipf: Zipf, seed: UInt64, requestsPerSecond: Int, callersPerShop: Int) {
+    init(zipf: Zipf, seed: UInt64, requestsPerSecond: Int, callersPerShop: Int, throttle: Throttle) {
         self.zipf = zipf
         self.seed = seed
         self.requestsPerSecond = requestsPerSecond
         self.callersPerShop = callersPerShop
+        self.throttle = throttle
     }
 
     /// Waits until the shop is ready, then sends it traffic. Stops if the shop no longer takes traffic or the task is cancelled.
@@ -38,7 +40,7 @@ final class Traffic: Sendable {
         while await !client.isReady() {
             guard shop.takesTraffic else { return }
             do {
-                try await Task.sleep(for: Self.retryDelay)
+                try await Task.sleep(for: max(Self.retryDelay, Build.current.pollInterval))
             } catch {
                 return
             }
@@ -57,7 +59,7 @@ final class Traffic: Sendable {
     private var requestInterval: Duration {
         let shopCount = max(1, activeShops.withLock { $0 })
         let callers = callersPerShop * shopCount
-        return .seconds(1) * callers / requestsPerSecond
+        return .seconds(1) * callers / throttle.reduced(requestsPerSecond)
     }
 
     private func call(_ shop: ShopProcess, port: Int, caller: Int) async {

@@ -9,14 +9,15 @@ final class WriteLoad: Sendable {
         var isStopped = false
     }
 
-    private static let callers = 16
     private static let interval = Duration.milliseconds(5)
 
     private let ids: [Int]
+    private let callers: Int
     private let state = Mutex(State())
 
-    init(_ ids: [Int]) {
+    init(_ ids: [Int], callers: Int) {
         self.ids = ids
+        self.callers = callers
     }
 
     var saved: Int { state.withLock { $0.saved } }
@@ -38,7 +39,7 @@ final class WriteLoad: Sendable {
     /// Saves products until `stop` is called or the task is cancelled.
     @concurrent func run(through shops: [ShopProcess]) async {
         await withDiscardingTaskGroup { group in
-            for caller in 0..<Self.callers {
+            for caller in 0..<callers {
                 let shop = shops[caller % shops.count]
                 group.addTask { await self.saveRepeatedly(asCaller: caller, through: shop) }
             }
@@ -55,7 +56,7 @@ final class WriteLoad: Sendable {
                 return
             }
             await save(ids[index % ids.count], with: client)
-            index += Self.callers
+            index += callers
         }
     }
 
