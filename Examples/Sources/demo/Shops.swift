@@ -89,10 +89,13 @@ final class Shops: Sendable {
         state.withLock { state in state.running.removeAll { $0 === shop } }
     }
 
-    /// Waits until the running shops meet the condition. The default timeout lets a shop that was sick get its keys back.
+    /// Waits until the running shops meet the condition.
     /// - Returns: The time spent waiting.
     @discardableResult
-    func waitForCluster(until condition: ClusterCondition = .ready, timeout: Duration = .seconds(40)) async throws -> Duration {
+    func waitForCluster(
+        until condition: ClusterCondition = .ready,
+        timeout: Duration = Build.current.settleTimeout
+    ) async throws -> Duration {
         let shops = all
         let start = ContinuousClock.now
         try await withThrowingTaskGroup(of: Void.self) { group in
