@@ -28,15 +28,30 @@ extension Cache {
     }
 
     /// Like `getOrLoad`, but `load` also receives an old value whose inputs may have expired. It may use that value only after a failure.
-    package func getOrLoadWithFallback(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        if let value = nearValue(key) {
+    /// - Parameter needsReplacement: Returns true for a cached value that this caller wants loaded again. Other readers keep receiving that
+    ///   value during the load. The call tries only once, so it can still return such a value.
+    package func getOrLoadWithFallback(
+        _ key: Key,
+        replacingIf needsReplacement: (Value) -> Bool = { _ in false },
+        load: (ReplacedValue<Value>?) async throws -> Loaded<Value>
+    ) async throws -> Value? {
+        if let value = nearValue(key), !needsReplacement(value) {
             return value
         }
-        return try await findOrLoad(key.keyBytes, oldIsFallback: true, load)
+        return try await findOrLoad(key.keyBytes, oldIsFallback: true, replacingIf: needsReplacement, load: load)
     }
 
     @usableFromInline
-    func findOrLoad(_ bytes: [UInt8], oldIsFallback: Bool = false, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+    func findOrLoad(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+        try await findOrLoad(bytes, oldIsFallback: false, replacingIf: { _ in false }, load: { try await load($0?.value) })
+    }
+
+    private func findOrLoad(
+        _ bytes: [UInt8],
+        oldIsFallback: Bool,
+        replacingIf needsReplacement: (Value) -> Bool,
+        load: (ReplacedValue<Value>?) async throws -> Loaded<Value>
+    ) async throws -> Value? {
         let start = ClusterClock.monotonicNow
         defer { untyped.operationDurations.record(.get, since: start) }
         // Watch the pool before asking for a lease, because the pool may block before this task learns that it holds one.
@@ -44,23 +59,29 @@ extension Cache {
         let priority = process.beginWatchingPool(atMost: untyped.descriptor.options.loadTimeout)
         defer { process.endWatchingPool(of: priority) }
         do {
-            return try await find(bytes, oldIsFallback: oldIsFallback, load: load)
+            return try await find(bytes, oldIsFallback: oldIsFallback, replacingIf: needsReplacement, load: load)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
     }
 
-    private func find(_ bytes: [UInt8], oldIsFallback: Bool, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+    private func find(
+        _ bytes: [UInt8],
+        oldIsFallback: Bool,
+        replacingIf needsReplacement: (Value) -> Bool,
+        load: (ReplacedValue<Value>?) async throws -> Loaded<Value>
+    ) async throws -> Value? {
         try await untyped.preconditions.prepare(bytes)
         let key = untyped.descriptor.key(bytes)
         let token = untyped.nearCache.nearToken(key.hash)
         // The recorder of an enclosing load, for which this key is an input.
         let reader = untyped.inputs.beginRecordedRead()
         var lease = LoadLease(grantor: .ungranted)
-        var undecodable: Stamp?
-        // The second attempt asks the owner to replace a value that cannot be decoded.
+        var unusable: Stamp?
+        var reason = WireMiss.undecodable
+        // The second attempt asks the owner to replace a value that cannot be decoded, or that the caller has rejected.
         search: for attempt in 0..<2 {
-            switch try await untyped.client.readOrLease(key, replacing: undecodable) {
+            switch try await untyped.client.readOrLease(key, replacing: unusable, reason: reason) {
             case .lease(let granted):
                 lease = granted
                 break search
@@ -75,11 +96,15 @@ extension Cache {
                         return built.outcome
                     }
                 }
+                unusable = found.stamp
                 if let value = value(of: found, key, token: token) {
+                    if attempt == 0, needsReplacement(value) {
+                        reason = .expired
+                        continue search
+                    }
                     reader?.endRead(of: key.hash, in: untyped.inputs, found)
                     return value
                 }
-                undecodable = found.stamp
                 guard attempt == 0, found.isReplaceable else {
                     // The closure runs without a lease, so its result is not ordered with the key's writes.
                     reader?.distrust()
@@ -93,7 +118,7 @@ extension Cache {
 
     /// Runs a `getOrLoad` closure after a miss, and ends the lease with its outcome. If it throws, returns a stale value if there is one.
     private func runLoad(
-        _ load: (Value?) async throws -> Loaded<Value>,
+        _ load: (ReplacedValue<Value>?) async throws -> Loaded<Value>,
         for key: HashedKey,
         under lease: LoadLease,
         oldIsFallback: Bool,
@@ -123,7 +148,7 @@ extension Cache {
 
     /// Runs a `getOrLoad` closure, and records its inputs.
     private func runClosure(
-        _ load: (Value?) async throws -> Loaded<Value>,
+        _ load: (ReplacedValue<Value>?) async throws -> Loaded<Value>,
         for key: HashedKey,
         replacing stored: FoundValue?,
         oldIsFallback: Bool,
@@ -133,13 +158,21 @@ extension Cache {
         let mayPassOldValue = oldIsFallback || stored?.isReusable == true
         let old = mayPassOldValue ? stored : nil
         let previous = old.flatMap { PreviousValue($0, codec) }
+        let replaced = previous.map { ReplacedValue(value: $0.value, ttl: $0.found.ttl?.duration) }
         let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, tracker: untyped.inputs)
-        let loaded: Loaded<Value> = try await context.run { try await load(previous?.value) }
+        let loaded: Loaded<Value> = try await context.run { try await load(replaced) }
         var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
         inputs?.apply(to: &result, of: key, in: untyped.inputs, old: old)
         untyped.sourceLoader.resolveTTL(of: &result, key)
         return ClosureResult(original: loaded.value, encoded: result)
     }
+}
+
+/// The cached value that a load replaces.
+package struct ReplacedValue<Value: Sendable>: Sendable {
+    package let value: Value
+    /// The remaining time to live when the load began. It is zero if the value has expired.
+    package let ttl: Duration?
 }
 
 /// The result of a `getOrLoad` closure.

@@ -46,6 +46,8 @@ extension CachePolicy {
             freshFor = TimeToLive(capping: ttl)
         }
 
+        guard response.age < freshFor.duration else { throw .expires }
+
         if directives.isPublic {
             audience = .everyone
         } else if explicitLifetime != nil {
@@ -106,4 +108,11 @@ extension CachePolicy {
     static let durationMax = Duration.seconds(Int64(1) << 40)
 }
 
+extension Response {
+    /// The time that the response has already spent in other caches, according to its `Age` header.
+    var age: Duration {
+        guard let text = headers[.age], let seconds = UInt64(text) else { return .zero }
+        return min(Duration.seconds(Int64(clamping: seconds)), CachePolicy.durationMax)
+    }
+}
 #endif

@@ -31,21 +31,27 @@ private enum EntryKind: UInt8 {
     case page = 2
 }
 
+/// The headers in which a page's further properties are stored. This is safe because all PeerCache versions drop them when decoding.
+extension HTTPField.Name {
+    fileprivate static var storedScheme: Self { .connection }
+    fileprivate static var storedCompletionTime: Self { .date }
+    fileprivate static var storedUnsharedCounts: Self { .te }
+}
+
 // MARK: Encoding
 
 extension ByteBuffer {
-    /// The byte that follows ``EntryKind/uncacheable`` if the body was too large. Older peers read only the first byte, so they decode
-    /// `.tooLarge` as `.uncacheable`.
-    private static let tooLargeSuffix: UInt8 = 1
     /// The space to reserve for everything that precedes a page's body.
     private static let typicalHeadBytes = 1024
 
     fileprivate mutating func writeCachedResponse(_ cached: CachedResponse) throws {
         switch cached {
-        case .uncacheable:
+        case .uncacheable(let counts):
             writeInteger(EntryKind.uncacheable.rawValue)
-        case .tooLarge:
-            writeMultipleIntegers(EntryKind.uncacheable.rawValue, Self.tooLargeSuffix)
+            // Older peers take any further bytes to mean that the body was too large, and bypass the cache too.
+            if counts != .bypassingAll {
+                writeBytes(counts.bytes)
+            }
         case .varies(let variants):
             writeMultipleIntegers(EntryKind.varies.rawValue, variants.id, UInt16(clamping: variants.headerNames.count))
             for name in variants.headerNames {
@@ -69,8 +75,11 @@ extension ByteBuffer {
         try writeShortString(page.status.reasonPhrase)
 
         var fields = page.response.headers
-        // Store the scheme in a `Connection` header. This is safe because all PeerCache versions drop that header when decoding.
-        fields[.connection] = page.scheme
+        fields[.storedScheme] = page.scheme
+        fields[.storedCompletionTime] = String(page.completedAt.milliseconds)
+        if page.unsharedCounts != .zero {
+            fields[.storedUnsharedCounts] = page.unsharedCounts.bytes.map { String($0) }.joined()
+        }
         try writeFields(fields)
 
         writeImmutableBuffer(page.body)
@@ -101,7 +110,7 @@ extension ByteBuffer {
     fileprivate mutating func readCachedResponse() throws -> CachedResponse {
         switch EntryKind(rawValue: try readRequiredInteger(as: UInt8.self)) {
         case .uncacheable:
-            return readableBytes == 0 ? .uncacheable : .tooLarge
+            return .uncacheable(UnsharedCounts(bytes: readableBytesView) ?? .bypassingAll)
         case .varies:
             return .varies(try readVariants())
         case .page:
@@ -134,7 +143,18 @@ extension ByteBuffer {
         let status = HTTPResponse.Status(code: code, reasonPhrase: try readShortString())
 
         let fields = try readFields()
-        return Page(status: status, fields: fields, body: self, policy: policy, generatedAt: generatedAt, scheme: fields[.connection])
+        let completionTime = fields[.storedCompletionTime].flatMap { UInt64($0) }
+        let counts = fields[.storedUnsharedCounts]?.compactMap { UInt8(String($0)) }
+        return Page(
+            status: status,
+            fields: fields,
+            body: self,
+            policy: policy,
+            generatedAt: generatedAt,
+            completedAt: completionTime.map { WallTime(milliseconds: $0) },
+            scheme: fields[.storedScheme],
+            unsharedCounts: UnsharedCounts(bytes: counts ?? []) ?? .zero
+        )
     }
 
     private mutating func readFields() throws -> HTTPFields {

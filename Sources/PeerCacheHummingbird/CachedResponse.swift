@@ -7,10 +7,9 @@ enum CachedResponse: Sendable {
     case page(Page)
     /// The URL has several variants, each stored under its own key.
     case varies(Variants)
-    /// The last response was private, was an error, or was slow. Requests go straight to the handler instead of waiting for each other.
-    case uncacheable
-    /// Like ``uncacheable``, but stored because the last body turned out to be too large.
-    case tooLarge
+    /// The last response was private, was an error, or was slow. The counts say which requests go straight to the handler instead of
+    /// waiting for each other.
+    case uncacheable(UnsharedCounts)
 }
 
 /// Lists the request headers that a URL's responses vary by, as given in `Vary`. Responses also always vary by the request's scheme.
@@ -21,11 +20,15 @@ struct Variants: Sendable {
 
     /// Returns the key of the variant for a request, or nil if the key is too long.
     func key(_ urlKey: String, _ request: Request, _ directives: RequestDirectives) -> String? {
-        var key = "\(urlKey)\n\(String(id, radix: 36)) \(directives.scheme)"
+        key(urlKey, scheme: directives.scheme, headers: request.headers)
+    }
+
+    func key(_ urlKey: String, scheme: String, headers: HTTPFields) -> String? {
+        var key = "\(urlKey)\n\(String(id, radix: 36)) \(scheme)"
         for name in headerNames {
             key += "\n"
             // Distinguish an empty header from a missing one.
-            if let value = request.headers[name] {
+            if let value = headers[name] {
                 key += "=\(value)"
             }
         }

@@ -18,6 +18,10 @@ final class Page: Sendable {
     let policy: CachePolicy
     /// The cluster time at which the response was generated.
     let generatedAt: WallTime
+    /// The cluster time at which the handler ended, whereas ``generatedAt`` is its start. Older versions do not store this time.
+    let completedAt: WallTime
+    /// The responses that could not replace this page after it had expired.
+    let unsharedCounts: UnsharedCounts
     /// The ``RequestDirectives/scheme`` of the request that generated the page. It is nil if an older PeerCache version stored the page.
     let scheme: String?
     /// The entity tag, without the `W/` prefix of a weak tag.
@@ -29,7 +33,16 @@ final class Page: Sendable {
     var status: HTTPResponse.Status { response.status }
 
     /// Creates a page. It removes hop-by-hop headers from `fields`, and adds an `ETag` to a 200 response that has none.
-    init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, policy: CachePolicy, generatedAt: WallTime, scheme: String?) {
+    init(
+        status: HTTPResponse.Status,
+        fields: HTTPFields,
+        body: ByteBuffer,
+        policy: CachePolicy,
+        generatedAt: WallTime,
+        completedAt: WallTime? = nil,
+        scheme: String?,
+        unsharedCounts: UnsharedCounts = .zero
+    ) {
         var fields = fields
         fields.removeAll { !Self.isStored($0.name) }
         if !fields.contains(.eTag), status == .ok {
@@ -43,6 +56,8 @@ final class Page: Sendable {
         self.body = body
         self.policy = policy
         self.generatedAt = generatedAt
+        self.completedAt = completedAt ?? generatedAt
+        self.unsharedCounts = unsharedCounts
         self.scheme = scheme
         entityTag = Substring(fields[.eTag] ?? "").withoutWeakPrefix
         lastModified = fields[.lastModified].flatMap(HTTPDate.init)
@@ -72,6 +87,13 @@ final class Page: Sendable {
         return directives.isHead ? result.createHeadResponse() : result
     }
 
+    /// Returns the response for a request whose handler has failed. It has an `Age`, but is not reported as a hit.
+    func makeResponseReplacingError(to request: Request, _ directives: RequestDirectives, now: WallTime) -> Response {
+        var result = makeResponse(to: request, directives, now: now)
+        result.headers[values: .cacheStatus] = response.headers[values: .cacheStatus]
+        return result
+    }
+
     private func hitResponse(age: TimeSpan) -> Response {
         agedResponse.withLock { aged in
             if aged.age != age {
@@ -94,6 +116,11 @@ final class Page: Sendable {
         return scheme == directives.scheme
     }
 
+    /// Whether a request with these credentials may receive the page.
+    func isShared(with directives: RequestDirectives) -> Bool {
+        policy.audience.includes(directives) && !unsharedCounts.bypasses(directives.credentials)
+    }
+
     /// Returns the page's age. It is zero if the page comes from a peer whose clock is ahead.
     private func age(_ now: WallTime) -> TimeSpan {
         max(.zero, now - generatedAt)
@@ -106,12 +133,36 @@ final class Page: Sendable {
         now <= freshUntil + policy.staleWhileRevalidate
     }
 
+    /// Whether the page is fresh or within either stale window.
+    func mayStillBeServed(_ now: WallTime) -> Bool {
+        isUsable(now) || now <= freshUntil + policy.staleIfError
+    }
+
     /// Returns a copy of the page to serve instead of an error, or nil if its stale-if-error window has passed.
     func staleIfError(_ now: WallTime) -> Page? {
         guard now <= freshUntil + policy.staleIfError else { return nil }
         var extended = policy
         extended.staleWhileRevalidate = max(extended.staleWhileRevalidate, extended.staleIfError)
-        return Page(status: status, fields: response.headers, body: body, policy: extended, generatedAt: generatedAt, scheme: scheme)
+        return copy(policy: extended, completedAt: now, unsharedCounts: unsharedCounts)
+    }
+
+    func countingUnsharedResponse(to credentials: Credentials) -> Page {
+        var counts = unsharedCounts
+        counts.add(credentials)
+        return copy(policy: policy, completedAt: completedAt, unsharedCounts: counts)
+    }
+
+    private func copy(policy: CachePolicy, completedAt: WallTime, unsharedCounts: UnsharedCounts) -> Page {
+        Page(
+            status: status,
+            fields: response.headers,
+            body: body,
+            policy: policy,
+            generatedAt: generatedAt,
+            completedAt: completedAt,
+            scheme: scheme,
+            unsharedCounts: unsharedCounts
+        )
     }
 }
 #endif

@@ -7,13 +7,16 @@ internal import PeerCacheCore
 
 /// Calls the handler for one request after a miss in a ``ResponseCache``, and decides what to cache.
 ///
-/// A load has two outcomes. ``run(replacing:handler:)`` returns the entry for the cache, for which other requests may be waiting.
-/// ``result`` holds the response to this particular request.
+/// A load has two outcomes. ``run(_:)`` returns the entry for the cache, for which other requests may be waiting. ``result`` holds the
+/// response to this particular request. Only a cacheable response replaces a page that may still be served.
 struct PageLoad {
-    /// The time to live of a `tooLarge` marker. While a URL has this marker, a body of unknown length is streamed instead of cached.
-    private static let streamingMarkerTTL = Duration.seconds(3_600)
+    /// The time to live of a marker that applies only to some requests. It is short, because older peers apply it to all requests, and do
+    /// not remove it if the URL's bodies are streamed.
+    private static let partialMarkerTTL = Duration.seconds(3_600)
     /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
+    /// An entry with this time to live expires at once, and stays in the cache for `staleFor`.
+    private static let shortestTTL = Duration.milliseconds(1)
 
     let cache: ResponseCache
     let request: Request
@@ -21,115 +24,74 @@ struct PageLoad {
     let urlKey: String
     /// The URL's list of variants if this load is for a variant, or nil if it is for the URL itself.
     let variants: Variants?
-    /// An expired page that may be served only if the handler fails. The page was removed from the cache before the handler ran, so that
-    /// other requests wait for the new page.
-    var removedPage: Page?
+    /// The entry that this load replaces, if the cache still has one.
+    let old: ReplacedValue<CachedResponse>?
     /// The response to this request, or nil if the handler was not called.
     var result: Result<Response, any Error>?
 
     /// Calls the handler, sets ``result``, and returns the entry to cache.
-    /// - Parameter old: The expired entry that this load replaces, if the cache still has one.
-    mutating func run(replacing old: CachedResponse?, handler: (Request) async throws -> Response) async throws -> Loaded<CachedResponse> {
-        var stalePage = removedPage
-        if case .page(let page)? = old, page.matchesScheme(of: directives) {
-            guard page.isUsable(cache.now) else {
-                try await cache.pages.removeUnlessSlow(key)
-                removedPage = page
-                // Abandon the load without reporting a failure. The request looks again, and no longer finds the stale page.
-                throw CancellationError()
-            }
-            stalePage = page
+    mutating func run(_ handler: (Request) async throws -> Response) async throws -> Loaded<CachedResponse> {
+        if case .page(let page)? = old?.value, !page.matchesScheme(of: directives), variants == nil {
+            return await splitByScheme(keeping: page)
         }
 
         let startedAt = cache.now
         do {
             let response = try await handler(request.unconditional)
-            if response.status.isServerFailure, let entry = serveStale(stalePage) {
-                return entry
-            }
-            return try await entry(for: response, startedAt: startedAt, handler: handler)
-        } catch let error as CancellationError {
-            // Rethrow, so that a waiting request takes over the load.
-            result = .failure(error)
-            throw error
+            // A cancelled handler may have left out parts of the page.
+            try Task.checkCancellation()
+            return try await entry(for: response, startedAt: startedAt)
         } catch {
-            if !Self.isClientError(error), let entry = serveStale(stalePage) {
-                return entry
-            }
             result = .failure(error)
-            return uncacheableMarker
+            // Throwing makes a waiting request take over the load.
+            try Task.checkCancellation()
+            return entryAfterUnsharedResult(.status)
         }
     }
 
-    /// The key that is being loaded.
-    private var key: String { variants?.key(urlKey, request, directives) ?? urlKey }
-
-    /// A marker that sends both waiting and later requests straight to the handler.
-    private var uncacheableMarker: Loaded<CachedResponse> { Loaded(.uncacheable, ttl: ResponseCache.markerTTL, isStored: true) }
-
-    private static func isClientError(_ error: any Error) -> Bool {
-        guard let error = error as? any HTTPResponseError else { return false }
-        return !error.status.isServerFailure
-    }
-
-    /// Answers this request with a stale page, and returns the entry that serves it to others for a while. Returns nil if there is no page,
-    /// or if its stale-if-error window has passed.
-    private mutating func serveStale(_ stalePage: Page?) -> Loaded<CachedResponse>? {
-        let now = cache.now
-        guard let page = stalePage?.staleIfError(now) else { return nil }
-
-        var response = page.makeResponse(to: request, directives, now: now)
-        // This was not a cache hit, because the handler was called. Undo the `Cache-Status` entry that `makeResponse` added.
-        response.headers[values: .cacheStatus] = page.response.headers[values: .cacheStatus]
-        result = .success(response)
-
-        cache.pages.dependOnAllInputs()
-        return Loaded(.page(page), ttl: Self.pauseAfterError, tags: page.response.headers.cacheTags)
-    }
+    /// Leaves the cache as it is. The waiting requests look again.
+    private var unchanged: Loaded<CachedResponse> { Loaded(nil, isStored: false) }
 
     // MARK: Caching a response
 
     /// Answers this request with the handler's response, and returns the page or the marker to cache.
-    private mutating func entry(
-        for response: Response,
-        startedAt: WallTime,
-        handler: (Request) async throws -> Response
-    ) async throws -> Loaded<CachedResponse> {
+    private mutating func entry(for response: Response, startedAt: WallTime) async throws -> Loaded<CachedResponse> {
         result = .success(response)
-        guard case .success(var policy) = cache.policy(for: response, to: directives) else { return uncacheableMarker }
+        var policy: CachePolicy
+        switch cache.policy(for: response, to: directives) {
+        case .success(let found):
+            policy = found
+        case .failure(let reason):
+            return entryAfterUnsharedResult(reason)
+        }
+
+        let body: ByteBuffer
+        switch try await CollectedBody(response.body, bytesMax: cache.bodyBytesMax) {
+        case .complete(let bytes):
+            body = bytes
+        case .uncacheable(let wholeBody):
+            result = .success(Response(status: response.status, headers: response.headers, body: wholeBody))
+            return entryAfterUnsharedResult(.tooLarge)
+        }
 
         // Time that the response has spent in other caches counts against its lifetime. Only the remainder is shortened by the jitter.
         let age = response.age
-        guard age < policy.freshFor.duration else { return uncacheableMarker }
         let remaining = applyJitter(to: policy.freshFor.duration - age, startedAt: startedAt)
         policy.freshFor = TimeToLive(capping: age + remaining)
-
-        if let extended = extendedVariants(for: response) {
-            return await entry(for: extended)
-        }
-
-        guard (response.body.contentLength ?? 0) <= cache.bodyBytesMax else { return uncacheableMarker }
-        let body = try await collectBody(of: response)
-        if body.isTooLong {
-            // The collector has consumed part of the body, so generate the response again.
-            result = .success(try await handler(request))
-            return Loaded(.tooLarge, ttl: Self.streamingMarkerTTL)
-        }
-        // A page cannot store trailers. The collector has consumed the body, so rebuild the response from the collected bytes.
-        if let trailers = body.trailers {
-            result = .success(response.replacingBody(with: body.bytes, trailers: trailers))
-            return uncacheableMarker
-        }
 
         let page = Page(
             status: response.status,
             fields: response.headers,
-            body: body.bytes,
+            body: body,
             policy: policy,
             generatedAt: startedAt - TimeSpan(age),
+            completedAt: cache.now,
             scheme: directives.scheme
         )
         result = .success(page.makeResponse(to: request, directives, now: nil))
+        if let extended = extendedVariants(for: response) {
+            return await entry(for: extended)
+        }
         return Loaded(.page(page), ttl: remaining, tags: response.headers.cacheTags)
     }
 
@@ -139,22 +101,87 @@ struct PageLoad {
         // The seed differs between URLs, and between loads of the same URL.
         let seed = publicHash(urlKey) ^ startedAt.milliseconds
         let shortened = jitter.shorten(lifetime, seed: seed)
-        return max(.milliseconds(1), TimeToLive(capping: shortened).duration)
+        return max(Self.shortestTTL, TimeToLive(capping: shortened).duration)
     }
 
-    /// Reads a response's body into memory. A body that is too long is not an error, but is reported in the result.
-    private func collectBody(of response: Response) async throws -> BodyCollector.Body {
-        let collector = BodyCollector(bytesMax: cache.bodyBytesMax)
-        let body = collector.body
-        do {
-            try await response.body.write(collector)
-        } catch {
-            guard body.isTooLong else { throw error }
+    // MARK: Responses that cannot be shared
+
+    private var hasFailed: Bool { result?.isServerFailure == true }
+
+    private mutating func entryAfterUnsharedResult(_ reason: BypassReason) -> Loaded<CachedResponse> {
+        // No part of the result is stored. A failed read of an input would otherwise keep the marker from being stored.
+        cache.pages.discardRecordedInputs()
+        switch old?.value {
+        case .page(let page) where page.mayStillBeServed(cache.now):
+            return entry(keeping: page)
+        case .page(let page):
+            return marker(adding: reason, to: page.unsharedCounts)
+        case .varies(let list):
+            // The URL's pages can only be reached through this list.
+            return Loaded(.varies(list), ttl: Self.pauseAfterError)
+        case .uncacheable(let counts):
+            return marker(adding: reason, to: counts)
+        case nil:
+            return marker(adding: reason, to: .zero)
         }
-        return body
+    }
+
+    /// Keeps the old page. If the handler has failed, the page also answers this request, as far as its policy allows.
+    private mutating func entry(keeping page: Page) -> Loaded<CachedResponse> {
+        guard page.matchesScheme(of: directives), page.isShared(with: directives) else { return unchanged }
+        let now = cache.now
+        // An entry that has not expired is loaded only for a client's reload, which must not shorten its life.
+        let hasExpired = old?.ttl == .zero || !page.isUsable(now)
+
+        if hasFailed, let stale = page.staleIfError(now) {
+            result = .success(stale.makeResponseReplacingError(to: request, directives, now: now))
+            return entry(.page(stale), invalidatedWith: page, ttl: Self.pauseAfterError, isStored: hasExpired)
+        }
+        guard hasExpired else { return unchanged }
+        let counted = page.countingUnsharedResponse(to: directives.credentials)
+        return entry(.page(counted), invalidatedWith: page, ttl: Self.shortestTTL)
+    }
+
+    /// Returns an entry that is removed by every invalidation that would have removed the old page.
+    private func entry(_ value: CachedResponse, invalidatedWith page: Page, ttl: Duration, isStored: Bool = true) -> Loaded<CachedResponse>
+    {
+        cache.pages.dependOnAllInputs()
+        return Loaded(value, ttl: ttl, tags: page.response.headers.cacheTags, isStored: isStored)
+    }
+
+    private func marker(adding reason: BypassReason, to counts: UnsharedCounts) -> Loaded<CachedResponse> {
+        var counts = counts
+        let isPersonal = directives.credentials != .anonymous && !hasFailed
+        if isPersonal || !reason.mayBeAccidental {
+            counts.startBypass(for: directives.credentials)
+        } else {
+            counts.add(directives.credentials)
+        }
+
+        // If even anonymous requests share nothing, the others need not wait to find that out again.
+        if counts.bypasses(.anonymous) {
+            return Loaded(.uncacheable(.bypassingAll), ttl: ResponseCache.markerTTL)
+        }
+        return Loaded(.uncacheable(counts), ttl: Self.partialMarkerTTL)
     }
 
     // MARK: Variants
+
+    /// Handles a page that was generated for another scheme, and moves it to that scheme's variant. Variants are used instead of separate
+    /// keys, because removing the URL also removes all of its variants.
+    private func splitByScheme(keeping page: Page) async -> Loaded<CachedResponse> {
+        let list = Variants(headerNames: [])
+        if let scheme = page.scheme {
+            guard let key = list.key(urlKey, scheme: scheme, headers: [:]) else { return unchanged }
+            do {
+                try await cache.pages.setUnlessSlow(key, .page(page), ttl: max(Self.shortestTTL, old?.ttl ?? .zero))
+            } catch {
+                return unchanged
+            }
+        }
+        // The list carries the page's tags. Unlike the write above, a load is discarded if an invalidation overtakes it.
+        return entry(.varies(list), invalidatedWith: page, ttl: ResponseCache.markerTTL)
+    }
 
     /// Returns an extended `Variants` if the response's `Vary` lists headers that are not yet part of the key. Otherwise, returns nil.
     private func extendedVariants(for response: Response) -> Variants? {
@@ -173,30 +200,9 @@ struct PageLoad {
             cache.pages.discardRecordedInputs()
             return Loaded(.varies(extended), ttl: ResponseCache.markerTTL)
         }
-        // This load is for a variant of the old list. Send only the requests that are waiting for it to the handler.
+        // This load is for a variant of the old list. The requests that are waiting for it will find the new list.
         try? await cache.pages.setUnlessSlow(urlKey, .varies(extended), ttl: ResponseCache.markerTTL)
-        return Loaded(.uncacheable, ttl: ResponseCache.markerTTL, isStored: false)
-    }
-}
-
-extension HTTPResponse.Status {
-    /// Whether the status is a server error, or an unknown code above those.
-    fileprivate var isServerFailure: Bool { code >= Self.internalServerError.code }
-}
-
-extension Response {
-    /// The time that the response has already spent in other caches, according to its `Age` header.
-    fileprivate var age: Duration {
-        guard let text = headers[.age], let seconds = UInt64(text) else { return .zero }
-        return min(Duration.seconds(Int64(clamping: seconds)), CachePolicy.durationMax)
-    }
-
-    fileprivate func replacingBody(with bytes: ByteBuffer, trailers: HTTPFields) -> Response {
-        let body = ResponseBody { writer in
-            try await writer.write(bytes)
-            try await writer.finish(trailers)
-        }
-        return Response(status: status, headers: headers, body: body)
+        return unchanged
     }
 }
 #endif

@@ -16,8 +16,15 @@ struct RequestDirectives {
     private(set) var scheme: String
     private var isConditional = false
 
+    var credentials: Credentials {
+        if hasAuthorization {
+            return .authorization
+        }
+        return hasCookie ? .cookie : .anonymous
+    }
+
     /// Returns nil if the request bypasses the cache, so that it is neither served from the cache nor stored.
-    init?(_ request: Request) {
+    init?(_ request: Request, ignoresReloads: Bool = false) {
         scheme = request.head.scheme ?? ""
         switch request.method {
         case .get:
@@ -39,6 +46,8 @@ struct RequestDirectives {
                 hasAuthorization = true
             case .ifNoneMatch, .ifModifiedSince:
                 isConditional = true
+            case .cacheControl where ignoresReloads:
+                break
             case .cacheControl:
                 let directives = CacheDirectives(request.headers)
                 guard !directives.noStore else { return nil }

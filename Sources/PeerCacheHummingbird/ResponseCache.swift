@@ -22,6 +22,7 @@ public struct ResponseCache: Sendable {
     let pages: Cache<String, CachedResponse>
     let options: CacheOptions
     let bodyBytesMax: Int
+    let ignoresReloads: Bool
     private let peer: CachePeer
     private let missingLifetimeWarning = MissingLifetimeWarning()
 
@@ -39,15 +40,18 @@ public struct ResponseCache: Sendable {
     ///   - bodyBytesMax: The largest body to cache, capped at the peer's value size limit. Larger bodies are streamed. Defaults to 1 MiB.
     ///   - options: The cache's options.
     ///   - dependsOn: The caches that the handlers read. A page is invalidated when a key that its handler has read changes.
+    ///   - ignoresReloads: Whether to ignore the `Cache-Control` header of requests, so that a browser reload gets the cached page.
     public init(
         _ peer: CachePeer,
         name: String = "pages",
         bodyBytesMax: Int = 1 << 20,
         options: CacheOptions = .init(),
-        dependsOn: [any NamedCache] = []
+        dependsOn: [any NamedCache] = [],
+        ignoresReloads: Bool = false
     ) {
         self.peer = peer
         self.options = options
+        self.ignoresReloads = ignoresReloads
         self.bodyBytesMax = max(0, min(bodyBytesMax, peer.valueBytesMax))
 
         var options = options

@@ -22,7 +22,8 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
         next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
         let urlKey = ResponseCache.key(request.head.authority ?? "", request.head.path ?? "")
-        guard let directives = RequestDirectives(request), let urlKey, !cache.isInProgress(urlKey) else {
+        let directives = RequestDirectives(request, ignoresReloads: cache.ignoresReloads)
+        guard let directives, let urlKey, !cache.isInProgress(urlKey) else {
             let response = try await next(request, context)
             await cache.removeChanged(by: request, response)
             return response

@@ -57,11 +57,10 @@ import Testing
         #expect(warningCount == 0)
     }
 
-    @Test func cacheableResponseEndsTheBypass() async throws {
+    @Test func requestWithACookieStartsNoBypassForOthers() async throws {
         let site = try makeSite(serving: Response(status: .ok), ttl: .seconds(60))
         try await site.send("/a", .get, [.cookie: "session=1"])
-        #expect(try await site.send("/a").headers[.cacheStatus] == "PeerCache; fwd=bypass; detail=earlier_response")
-        try await site.send("/a")
+        #expect(try await site.send("/a").headers[.cacheStatus] == "PeerCache; fwd=stale; detail=expired")
         #expect(try await site.send("/a").headers[.cacheStatus]?.hasPrefix("PeerCache; hit") == true)
     }
 }

@@ -123,12 +123,19 @@ import PeerCacheTestTraits
         }
         #expect(other.id == variants.id)
         #expect(other.headerNames == variants.headerNames)
-        guard case .uncacheable = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.uncacheable)) else {
-            throw MalformedResponseError()
+    }
+
+    @Test func markersKeepTheFormatOfOlderPeers() throws {
+        var partial = UnsharedCounts.zero
+        partial.add(.cookie)
+        let markers: [([UInt8], UnsharedCounts)] = [([0], .bypassingAll), ([0, 1], .bypassingAll), ([0, 0, 1, 0], partial)]
+        for (bytes, expected) in markers {
+            let decoded = try ValueCodec.cachedResponse.decode(ByteBuffer(bytes: bytes))
+            guard case .uncacheable(let counts) = decoded else { throw MalformedResponseError() }
+            #expect(counts == expected)
         }
-        guard case .tooLarge = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.tooLarge)) else {
-            throw MalformedResponseError()
-        }
+        #expect(try ValueCodec.cachedResponse.encode(.uncacheable(.bypassingAll)) == ByteBuffer(bytes: [0]))
+        #expect(try ValueCodec.cachedResponse.encode(.uncacheable(partial)) == ByteBuffer(bytes: [0, 0, 1, 0]))
     }
 }
 

@@ -322,12 +322,14 @@ import PeerCacheTestTraits
                 (0..<8).map { number in Task { try await sites[number % 2].send(path) } }
             }
             func isKnown(_ path: String) async throws -> Bool {
-                if case .uncacheable = try await caches[1].pages.get("shop\n\(path)") {
+                if case .uncacheable(.bypassingAll) = try await caches[1].pages.get("shop\n\(path)") {
                     true
                 } else {
                     false
                 }
             }
+            // One error alone may be an accident.
+            _ = try? await sites[0].send("/broken")
             for path in ["/broken", "/private"] {
                 _ = try? await sites[0].send(path)
                 #expect(try await isKnown(path))
@@ -441,10 +443,8 @@ import PeerCacheTestTraits
             #expect(try await !isCached("/y", credentials), "an anonymous page is not served to an authorized request")
             #expect(try await isCached("/silent"))
             #expect(try await !isCached("/silent", cookie))
-            // After the private responses above, the cache has marked this URL as uncacheable. A response that may be shared removes that
-            // mark.
-            _ = try await sites[0].send("/x")
-            #expect(try await isCached("/x"))
+            let isCachedForGuests = try await isCached("/x")
+            #expect(isCachedForGuests, "the private responses above do not affect anonymous requests")
         }
     }
 
@@ -545,9 +545,8 @@ import PeerCacheTestTraits
                 }
             )
         } _: { sites, _ in
-            // Send three requests for each path and count the handler calls. If a body has an unknown length and turns out to be too large,
-            // the handler is called one extra time.
-            for (path, calls) in [("/k10", 1), ("/u10", 1), ("/k11", 3), ("/u11", 4)] {
+            // Send three requests for each path and count the handler calls.
+            for (path, calls) in [("/k10", 1), ("/u10", 1), ("/k11", 3), ("/u11", 3)] {
                 let before = gate.calls
                 for _ in 0..<3 {
                     let answer = try await sites[0].send(path)

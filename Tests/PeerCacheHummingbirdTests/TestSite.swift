@@ -66,6 +66,29 @@ struct TestResponse: Sendable {
     var status: HTTPResponse.Status
     var headers: HTTPFields
     var body: String
+    var trailers: HTTPFields?
+}
+
+extension TestResponse {
+    private final class Writer: ResponseBodyWriter, Sendable {
+        let bytes = Lock(ByteBuffer())
+        let trailers = Lock<HTTPFields?>(nil)
+
+        func write(_ buffer: ByteBuffer) async throws {
+            bytes.withLock { _ = $0.writeImmutableBuffer(buffer) }
+        }
+
+        func finish(_ trailingHeaders: HTTPFields?) async throws {
+            trailers.withLock { $0 = trailingHeaders }
+        }
+    }
+
+    init(reading response: Response) async throws {
+        let writer = Writer()
+        try await response.body.write(writer)
+        let body = writer.bytes.withLock { String(buffer: $0) }
+        self.init(status: response.status, headers: response.headers, body: body, trailers: writer.trailers.withLock { $0 })
+    }
 }
 
 /// Sends requests to a router as a server would, but without a network connection.
@@ -95,10 +118,7 @@ struct Site: Sendable {
             to: Request(head: head, body: RequestBody(buffer: ByteBuffer(string: body))),
             context: context
         )
-        let collector = BodyCollector(bytesMax: .max)
-        let collected = collector.body
-        try await response.body.write(collector)
-        return TestResponse(status: response.status, headers: response.headers, body: String(buffer: collected.bytes))
+        return try await TestResponse(reading: response)
     }
 }
 

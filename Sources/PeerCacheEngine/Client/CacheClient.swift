@@ -90,14 +90,16 @@ package final class CacheClient: KeyReader {
     }
 
     /// Reads a key for a caller that has its own way to load it. On a miss, the caller may receive the lease and must then load the key.
-    /// - Parameter undecodable: The stamp of a value that the caller could not decode. If the key still has it, a load replaces it.
-    package func readOrLease(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
-        let outcome = try await outcome(key, intent: ReadIntent(loadedBy: .caller, undecodable: undecodable))
+    /// - Parameters:
+    ///   - unusable: The stamp of a value that the caller cannot use. If the key still has it, a load replaces it.
+    ///   - reason: The miss reason to count for that load.
+    package func readOrLease(_ key: HashedKey, replacing unusable: Stamp?, reason: WireMiss) async throws -> ReadOutcome {
+        let outcome = try await outcome(key, intent: ReadIntent(loadedBy: .caller, undecodable: unusable))
         switch outcome {
         case .found(let found):
             statistics.recordRead(key, found?.source ?? .absent)
         case .lease(let lease):
-            statistics.recordRead(key, .loaded, undecodable == nil ? lease.miss : .undecodable)
+            statistics.recordRead(key, .loaded, unusable == nil ? lease.miss : reason)
         }
         return outcome
     }

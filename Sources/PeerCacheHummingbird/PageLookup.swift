@@ -1,0 +1,72 @@
+#if Hummingbird
+internal import PeerCacheCore
+
+/// Decides what one request does with the entries that it finds in a ``ResponseCache``, and limits how often it waits for other requests.
+struct PageLookup {
+    enum Decision {
+        case serve(Page)
+        case lookUpVariant(Variants)
+        /// Share a handler call with other requests. The entry stays in the cache until that call has replaced it.
+        case load
+        /// Call the handler without caching its response.
+        case forward
+        /// Like `forward`, but because of a marker, which a cacheable response removes.
+        case bypass
+    }
+
+    /// How many responses a request waits for in vain before it calls the handler itself. With a limit of one, a single odd response would
+    /// send the whole crowd to the handler.
+    private static let futileWaitsMax = 2
+    /// A faster lookup does not count as a wait. The key's owner does not report whether a lookup has waited for a handler.
+    private static let waitMin = TimeSpan.milliseconds(25)
+
+    private let directives: RequestDirectives
+    private let arrival: WallTime
+    private var lastDecisionAt: WallTime
+    private var futileWaits = 0
+    /// A page that was too old for the request, but that may still replace an error.
+    private(set) var fallback: Page?
+
+    init(_ directives: RequestDirectives, arrival: WallTime) {
+        self.directives = directives
+        self.arrival = arrival
+        lastDecisionAt = arrival
+    }
+
+    /// - Parameters:
+    ///   - entry: The entry that was found, or nil if another request's handler call had nothing to share.
+    ///   - now: The cluster time. A hit does not read it.
+    mutating func decide(_ entry: CachedResponse?, now: @autoclosure () -> WallTime) -> Decision {
+        switch entry {
+        case .page(let page) where page.matchesScheme(of: directives):
+            guard page.isShared(with: directives) else { return .forward }
+            if isRecentEnough(page) {
+                return .serve(page)
+            }
+            fallback = page
+        case .varies(let variants):
+            return .lookUpVariant(variants)
+        case .uncacheable(let counts) where counts.bypasses(directives.credentials):
+            return .bypass
+        case .page, .uncacheable, nil:
+            break
+        }
+
+        let now = now()
+        if now - lastDecisionAt >= Self.waitMin {
+            futileWaits += 1
+        }
+        lastDecisionAt = now
+        // The response to `HEAD` has no body, so it cannot be cached.
+        return directives.isHead || futileWaits >= Self.futileWaitsMax ? .forward : .load
+    }
+
+    private func isRecentEnough(_ page: Page) -> Bool {
+        // A request gets the result of a handler that it has waited for, even if that took longer than the page lives.
+        if page.completedAt > arrival {
+            return true
+        }
+        return !directives.requiresRefresh && page.isUsable(arrival)
+    }
+}
+#endif

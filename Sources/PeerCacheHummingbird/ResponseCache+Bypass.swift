@@ -1,0 +1,73 @@
+#if Hummingbird
+internal import HTTPTypes
+internal import Hummingbird
+internal import NIOCore
+internal import PeerCache
+
+extension ResponseCache {
+    /// The time to live of a marker, which is an entry that marks a URL as uncacheable or as having variants. When a marker expires,
+    /// concurrent requests wait for one handler call to store a new marker. An uncacheable marker is removed early if the URL returns a
+    /// cacheable response.
+    static let markerTTL = Duration.seconds(86_400)
+
+    /// Marks a URL as uncacheable after a load has timed out, so that later requests do not also wait for the slow handler.
+    func markAsSlow(_ key: String) async {
+        switch try? await pages.get(key) {
+        case .uncacheable?, nil:
+            try? await pages.setUnlessSlow(key, .uncacheable(.bypassingAll), ttl: Self.markerTTL)
+        case .page?, .varies?:
+            break
+        }
+    }
+
+    /// Adds the reason to a response that bypassed the cache because of an uncacheable marker. If the response is cacheable, this also
+    /// removes the marker, so that the next response is cached.
+    func markBypassed(_ response: Response, _ directives: RequestDirectives, key: String) async -> Response {
+        if case .failure(let reason) = policy(for: response, to: directives) {
+            return response.bypassed(reason)
+        }
+        let body = response.body
+        guard (body.contentLength ?? 0) <= bodyBytesMax else { return response.bypassed(.tooLarge) }
+
+        var response = response.bypassed(.earlierResponse)
+        guard !directives.isHead else { return response }
+        if body.contentLength == nil {
+            response.body = ResponseBody { writer in
+                let measuring = MeasuringWriter(parent: writer, remainingBytes: bodyBytesMax) { await removeMarker(key) }
+                try await body.write(measuring)
+            }
+        } else {
+            await removeMarker(key)
+        }
+        return response
+    }
+
+    /// Removes a URL's uncacheable marker. If that fails, the next request for the URL tries again.
+    private func removeMarker(_ key: String) async {
+        // If another request has already removed the marker, a second removal would discard the new page or its running load.
+        guard case .uncacheable? = try? await pages.get(key) else { return }
+        try? await pages.removeUnlessSlow(key)
+    }
+}
+
+/// Passes a body of unknown length on to the client, and finds out whether it could have been cached.
+private struct MeasuringWriter: ResponseBodyWriter {
+    var parent: any ResponseBodyWriter
+    var remainingBytes: Int
+    let onCacheable: @Sendable () async -> Void
+
+    @concurrent
+    mutating func write(_ buffer: ByteBuffer) async throws {
+        remainingBytes -= buffer.readableBytes
+        try await parent.write(buffer)
+    }
+
+    @concurrent
+    consuming func finish(_ trailingHeaders: HTTPFields?) async throws {
+        if remainingBytes >= 0, trailingHeaders == nil {
+            await onCacheable()
+        }
+        try await parent.finish(trailingHeaders)
+    }
+}
+#endif
