@@ -97,8 +97,9 @@ private struct Twins {
             let outcome = outcomes[index]
             let twin = twins[index]
             check(outcome.runCount <= twin.runCount, "the handler ran twice", visit)
-            // A visit may wait for two responses that it cannot use.
-            check(outcome.duration <= twin.duration * 3 + cancelledTime + SimulatedSite.slack, "waited \(outcome.duration)", visit)
+            // A visit may wait for two responses that it cannot use, and for the one that shows that the page has variants.
+            let waitMax = twin.duration * (route.variesByLanguage ? 4 : 3) + cancelledTime
+            check(outcome.duration <= waitMax + SimulatedSite.slack, "waited \(outcome.duration)", visit)
             if outcome.isShared, let source = outcome.source {
                 checkShared(outcome, from: source, visit)
             } else {
