@@ -28,6 +28,8 @@ struct CheckCoordination: Check {
         /// The number of logins that an instance counted on its own, because the owner was slow.
         var localLogins: Int
         var claims: [HTTPResponseStatus]
+        /// The number of claims that threw, as they do if the failover outlasts their deadline. They are not in `claims`.
+        var failedClaims: Int
         var subscribers: Int
         var warnedSubscribers: Int
     }
@@ -54,7 +56,9 @@ struct CheckCoordination: Check {
         victim.kill()
         let status = try await victim.termination()
 
-        claims += try await Self.post(Self.reportPaths, to: survivors)
+        let claimsDuringFailover = try await Self.post(Self.reportPaths, to: survivors)
+        let answeredClaims = claimsDuringFailover.filter { $0 != .internalServerError }
+        claims += answeredClaims
         try await Self.announce("after", at: survivors[0], to: survivors)
 
         // A limiter counts locally instead of waiting for a slow failover, so it is exact only once the keys have new owners.
@@ -65,6 +69,8 @@ struct CheckCoordination: Check {
         }
         let newJob = try await Self.waitForJob(among: survivors)
         let takeoverTime = ContinuousClock.now - killedAt
+        // No claim may fail any longer, so this round reveals every lost one.
+        claims += try await Self.post(Self.reportPaths, to: [survivors[0]])
         localLogins += try await ShopCounter.localLoginCounts.total(of: survivors)
 
         let findings = Findings(
@@ -75,6 +81,7 @@ struct CheckCoordination: Check {
             logins: logins,
             localLogins: localLogins,
             claims: claims,
+            failedClaims: claimsDuringFailover.count - answeredClaims.count,
             subscribers: survivors.count,
             warnedSubscribers: try await Self.countWarnedSubscribers(among: survivors)
         )
@@ -97,14 +104,15 @@ struct CheckCoordination: Check {
         return CheckOutcome(
             passed: hasHigherToken && limitHeld && claimsHeld && allWereWarned,
             speedTarget: SpeedTarget(
-                name: "the job moves within \(takeoverLimit.inSeconds), and the login limit is exact",
-                isMet: seen.takeoverTime <= takeoverLimit && allowed == limit
+                name: "the job moves within \(takeoverLimit.inSeconds), no claim fails, and the login limit is exact",
+                isMet: seen.takeoverTime <= takeoverLimit && seen.failedClaims == 0 && allowed == limit
             ),
             detail: """
                 \(seen.oldJob.shop.name) (\(seen.exitSummary)): the job moved to \(seen.newJob.shop.name) \
                 within \(seen.takeoverTime.inMilliseconds()) with a \(hasHigherToken ? "higher" : "stale") token, \
                 \(allowed) of \(seen.logins.count) logins were allowed (the limit is \(limit), \(seen.localLogins) were counted locally), \
-                \(granted) of \(seen.claims.count) claims for \(reportPaths.count) reports were granted, \
+                \(granted) of \(seen.claims.count) claims for \(reportPaths.count) reports were granted and \(refused) refused, \
+                \(seen.failedClaims) more failed during the failover, \
                 announcements arrived before and after the kill, \
                 and \(seen.warnedSubscribers) of \(seen.subscribers) subscribers were told of a possible loss
                 """,
