@@ -59,10 +59,16 @@ public struct CacheOptions: Sendable, Hashable {
     public var tier: Bool?
     /// How writes propagate to ``CachePeerConfiguration/otherRegions``. Strict caches send nothing. Defaults to `.removals`.
     public var acrossRegions: AcrossRegions
-    /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. After a
-    /// key is removed, loads may return the old data until this time has passed. Values from such loads therefore expire at the end of that
-    /// time. Ignored without other regions. Defaults to 5 s.
-    public var sourceLag: Duration
+    /// How far the database that the loader reads may lag behind a change, up to ten minutes. Set this if the loader reads a replica.
+    /// After an invalidation, loads may return the old data until this time has passed, so their values expire at the end of that time.
+    ///
+    /// If you do not set it, it is 5 s, and applies only with ``CachePeerConfiguration/otherRegions``, and to invalidations without a
+    /// version in a cache with source versions.
+    public var sourceLag: Duration {
+        get { sourceLagSetting.duration }
+        set { sourceLagSetting = SourceLagSetting(explicit: newValue) }
+    }
+    var sourceLagSetting: SourceLagSetting
     /// Whether all readers in this process may share one instance of a class-typed value. Enable this if the objects are never mutated, so
     /// that near-cache hits need no decoding. Ignored for other values. Defaults to false, so each read decodes its own object.
     public var sharesObjects: Bool
@@ -106,7 +112,7 @@ public struct CacheOptions: Sendable, Hashable {
         absentFor: Duration = .zero,
         tier: Bool? = nil,
         acrossRegions: AcrossRegions = .removals,
-        sourceLag: Duration = .seconds(5),
+        sourceLag: Duration? = nil,
         sharesObjects: Bool = false,
         keysAreSecret: Bool = false,
         ttlJitter: Double = 0,
@@ -129,7 +135,7 @@ public struct CacheOptions: Sendable, Hashable {
         self.absentFor = absentFor
         self.tier = tier
         self.acrossRegions = acrossRegions
-        self.sourceLag = sourceLag
+        sourceLagSetting = SourceLagSetting(explicit: sourceLag)
         self.sharesObjects = sharesObjects
         self.keysAreSecret = keysAreSecret
         self.ttlJitter = ttlJitter

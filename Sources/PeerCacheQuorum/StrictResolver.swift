@@ -46,7 +46,8 @@ final class StrictResolver: MissResolver {
                 case .miss(let highest) where highest >= stamp:
                     stamp = cluster.makeStamp(above: highest)
                 default:
-                    let result = await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
+                    let known = latestStamp(in: outcome)
+                    let result = await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp, known: known) {
                         newest(key, outcome)
                     } fill: { content in
                         await quorum.fill(content, to: key, stamp, placement: placement)
@@ -59,6 +60,17 @@ final class StrictResolver: MissResolver {
             return unstored ?? .notServing
         } catch {
             return .failed(error)
+        }
+    }
+
+    private func latestStamp(in outcome: QuorumCall.Outcome) -> Stamp {
+        switch outcome {
+        case .hit(let found):
+            found.stamp
+        case .miss(let known):
+            known
+        default:
+            .zero
         }
     }
 

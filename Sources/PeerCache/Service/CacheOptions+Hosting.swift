@@ -4,6 +4,7 @@ internal import PeerCacheEngine
 extension CacheOptions {
     func hostOptions(in store: ByteStore) -> HostOptions {
         var options = HostOptions(bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
+        options.sourceLag = TimeToLive(roundingUp: TimeSpan(sourceLagSetting.explicit ?? .zero))
         if announcesMemoryMax, let memoryMax {
             options.memoryMax = UInt64(clamping: memoryMax.bytes)
             options.storeBytes = UInt64(clamping: store.memory.limit)
@@ -18,6 +19,9 @@ extension CacheOptions {
         }
         if announced.staysInRegion {
             acrossRegions = .nothing
+        }
+        if announced.sourceLag > .zero {
+            sourceLag = announced.sourceLag.duration
         }
         guard announced.memoryMax > 0 else { return }
         // A cap that suits a large store could exceed a small one, so the cache gets at most the same share of this store.

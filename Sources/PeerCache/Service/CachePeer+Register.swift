@@ -79,7 +79,8 @@ extension CachePeer {
         if let regions {
             definition.observers.append(regions)
         }
-        definition.hasLaggingSource = regions != nil && isPrimaryBackup && options.sendsRemovalsToRegions
+        let isWrittenInOtherRegions = regions != nil && isPrimaryBackup && options.sendsRemovalsToRegions
+        definition.hasLaggingSource = isWrittenInOtherRegions || options.sourceLagSetting.explicit != nil
     }
 
     /// Records which cache a new cache replaces, and which caches it depends on.

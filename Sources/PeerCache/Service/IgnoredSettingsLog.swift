@@ -4,6 +4,8 @@ internal import PeerCacheEngine
 final class IgnoredSettingsLog: Sendable {
     /// Features with their own caches, such as rate limiters, report conflicts in their own terms.
     private static let internalPrefix = "peercache."
+    /// The options that are stored under another name.
+    private static let publicNames = ["inputNames": "dependsOn", "sourceLagSetting": "sourceLag"]
 
     /// Each cache is reported only once, because an application may register it for every request.
     private let throttle = LogThrottle<String>()
@@ -23,7 +25,8 @@ final class IgnoredSettingsLog: Sendable {
             requested.ttl = existing.ttl
         }
         let isLoaderIgnored = loader != nil && loader?.batchSize != cache.descriptor.loader?.batchSize
-        guard requested != existing || isLoaderIgnored else { return }
+        let isLagIgnored = requested.sourceLagSetting.explicit != existing.sourceLagSetting.explicit
+        guard requested != existing || isLagIgnored || isLoaderIgnored else { return }
         guard throttle.admits(cache.name) else { return }
 
         var ignored = Self.differences(requested, existing)
@@ -42,7 +45,7 @@ final class IgnoredSettingsLog: Sendable {
         var names: [String] = []
         for (one, other) in zip(Mirror(reflecting: first).children, Mirror(reflecting: second).children) {
             guard let name = one.label, String(describing: one.value) != String(describing: other.value) else { continue }
-            names.append(name == "inputNames" ? "dependsOn" : name)
+            names.append(publicNames[name] ?? name)
         }
         return names
     }

@@ -13,7 +13,7 @@ package struct CacheDefinition {
     package var strictSupport: (any StrictCacheSupport)?
     package var backingStore: (any BackingStore)?
     package var observers: [any WriteObserver] = []
-    /// Whether a write in another region may take up to ``CacheSettings/sourceLag`` to reach this region's data source.
+    /// Whether a change may take up to ``CacheSettings/sourceLag`` to reach the data source that the loader reads.
     package var hasLaggingSource = false
 
     package init(name: String, options: any CacheSettings, types: CacheTypes, secret: HashSecret, metrics: CacheMetrics) {

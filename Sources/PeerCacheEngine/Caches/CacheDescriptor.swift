@@ -129,8 +129,12 @@ package final class CacheDescriptor: Sendable {
 
     /// Returns the value's source version, or 0 if the cache is not versioned.
     package func version(of found: FoundValue) -> UInt64 {
+        version(of: found.bytes)
+    }
+
+    func version(of value: ByteBuffer) -> UInt64 {
         guard types.isVersioned else { return 0 }
-        let version = found.bytes.withUnsafeReadableBytes { SourceVersion.read($0) }
+        let version = value.withUnsafeReadableBytes { SourceVersion.read($0) }
         return version ?? 0
     }
 

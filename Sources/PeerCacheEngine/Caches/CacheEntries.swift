@@ -10,12 +10,15 @@ package final class CacheEntries: Sendable {
 
     /// Whether this peer has stored a loaded value. The loader may have run on any peer.
     let hasStoredLoadedValue = Atomic(false)
+    /// This is `nil` unless the cache has source versions.
+    let knownVersions: KnownVersions?
 
     init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore) {
         self.cluster = cluster
         clock = cluster.clock
         self.cache = cache
         self.store = store
+        knownVersions = cache.types.isVersioned ? KnownVersions() : nil
     }
 
     /// Returns the TTL for a value that is stored now.
@@ -128,7 +131,7 @@ package final class CacheEntries: Sendable {
     package func write(_ content: ContentView, to key: KeyView, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
         let id = cache.id(key.hash)
         let now = clock.tick()
-        return switch content {
+        return switch trackingVersion(of: content, for: key) {
         case .value(let value, let ttl, _, let tags):
             store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, makeStamp: makeStamp)
         case .tombstone(let version):
@@ -147,7 +150,7 @@ package final class CacheEntries: Sendable {
         if case .value(_, _, .fill, _) = content, !cache.hasBackingStore, !hasStoredLoadedValue.load(ordering: .relaxed) {
             hasStoredLoadedValue.store(true, ordering: .relaxed)
         }
-        return switch content {
+        return switch trackingVersion(of: content, for: key) {
         case .value(let value, let ttl, let kind, let tags):
             store.apply(id, key.bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: kind, now: now)
         case .tombstone(let version):
@@ -155,6 +158,38 @@ package final class CacheEntries: Sendable {
         case .absence(let ttl):
             store.applyAbsence(id, key.bytes.bytes, stamp: stamp, ttl: ttl, now: now)
         }
+    }
+
+    /// Remembers the source version that a write brings or removes. Returns the content to store, whose TTL is short if a higher version
+    /// is known. A loaded value is left alone, because ``ProvisionalLoads`` has limited it.
+    private func trackingVersion(of content: ContentView, for key: KeyView) -> ContentView {
+        guard let knownVersions else { return content }
+        switch content {
+        case .value(_, _, .fill, _):
+            return content
+        case .tombstone(nil), .absence:
+            _ = rememberStoredVersion(key)
+            return content
+        case .tombstone(let version?):
+            knownVersions.record(version, of: key.hash, at: cluster.time)
+            return content
+        case .value(let value, let ttl, let kind, let tags):
+            let version = SourceVersion.read(value) ?? 0
+            knownVersions.record(version, of: key.hash, at: cluster.time)
+            // A value that cannot be loaded again must keep its TTL.
+            guard cache.hasLoader || hasStoredLoadedValue.load(ordering: .relaxed) else { return content }
+            guard let limit = knownVersions.lifetime(of: version, for: key.hash, at: cluster.time)?.duration else { return content }
+            return .value(value, ttl: min(ttl ?? limit, limit), kind, tags: tags)
+        }
+    }
+
+    /// Returns the key's entry, and remembers its source version, which may have come from a load or a handoff.
+    func rememberStoredVersion(_ key: KeyView) -> EntryInfo? {
+        guard let info = store.entryInfoWithVersion(cache.id(key.hash), key.bytes.bytes) else { return nil }
+        if info.sourceVersion > 0 {
+            knownVersions?.record(info.sourceVersion, of: key.hash, at: info.stamp.time)
+        }
+        return info
     }
 
     /// Stores a value from another replica under its original stamp. Returns `false` if this peer has or had a newer entry.
@@ -205,17 +240,6 @@ package final class CacheEntries: Sendable {
     func cachedAbsenceTTL(_ key: HashedKey) -> TimeToLive? {
         guard let info = key.withView(storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
         return cluster.timeLeft(until: info.expiry)
-    }
-
-    /// Gives a value that was just stored the TTL of its entry, which ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)`` may have
-    /// shortened. Otherwise, near-cache entries and derived values would outlive the entry.
-    package func adoptStoredTTL(_ loaded: inout FoundValue, of key: HashedKey) {
-        guard cache.hasLaggingSource, loaded.isCacheable else { return }
-        if let info = key.withView(storedInfo), info.stamp == loaded.stamp {
-            loaded.ttl = timeLeft(info)
-        } else {
-            loaded.ttl = .zero
-        }
     }
 
     /// Returns how and when the key's previous entry left the local store. This locks the store for a single lookup.

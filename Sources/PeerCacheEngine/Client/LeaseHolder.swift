@@ -1,5 +1,13 @@
 /// The caller's side of a ``LoadLease``. It reports the outcome of a load that ran in this process to the key's owner.
 package final class LeaseHolder: Sendable {
+    /// What the holder learns when it reports an outcome.
+    private struct Receipt {
+        /// A cached value to serve instead, if the load has failed.
+        var stale: FoundValue?
+        /// The longest TTL of a value that is derived from the outcome. It is zero unless the owner has accepted the outcome.
+        var derivedTTLMax: TimeToLive? = .zero
+    }
+
     /// The longest description of a loader's error that is sent. It allows for four bytes of UTF-8 per character.
     private static let errorCharactersMax = WireLimits.messageBytesMax / 4
 
@@ -56,20 +64,24 @@ package final class LeaseHolder: Sendable {
     /// - Returns: A cached value to serve instead if the load failed, or `nil` if there is none.
     package func end(_ lease: LoadLease, of key: HashedKey, _ outcome: LoadLease.Outcome) async -> FoundValue? {
         let fence = fences.invalidationFence(for: key)
-        guard var found = await report(outcome, of: lease, key) else { return nil }
+        let receipt = await report(outcome, of: lease, key)
+        if case .loaded = outcome, keyLoader.inputs.needsOwnerCheck {
+            keyLoader.inputs.activeRecorder?.limitTTL(to: receipt.derivedTTLMax?.duration)
+        }
+        guard var found = receipt.stale else { return nil }
         guard !fences.isInvalidated(found, of: key, by: fence) else { return nil }
         found.isCacheable = false  // The owner has not registered this peer for invalidations.
         return found
     }
 
-    private func report(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
+    private func report(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> Receipt {
         switch lease.grantor {
         case .fallback, .ungranted:
             await fallbackLoader.end(lease, outcome)
             // No owner waits for this outcome, so the only work left is to find a stale value after a failure. While the key's invalidation
             // is pending, the replicas may still have the invalidated value, which must not be served.
-            guard outcome.isFailure, !pendingRemovals.covers(key, of: cache) else { return nil }
-            return await consistency.readExpiredValue(key)
+            guard outcome.isFailure, !pendingRemovals.covers(key, of: cache) else { return Receipt() }
+            return Receipt(stale: await consistency.readExpiredValue(key))
         case .local:
             return await reportLocally(outcome, of: lease, key)
         case .remote(let owner):
@@ -77,10 +89,10 @@ package final class LeaseHolder: Sendable {
         }
     }
 
-    private func reportLocally(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
+    private func reportLocally(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> Receipt {
         if outcome.isAbandoned {
             keyLoader.loads.abandon(lease.number)
-            return nil
+            return Receipt()
         }
         let known = lease.old?.stamp ?? .zero
         return await withCheckedContinuation { continuation in
@@ -88,12 +100,16 @@ package final class LeaseHolder: Sendable {
                 // If the load no longer waited for this lease, it has no result, and only this caller's own outcome counts.
                 let hasFailed = result?.hasFailed ?? outcome.isFailure
                 let stale = hasFailed ? self.keyLoader.staleValue(key, known: known) : nil
-                continuation.resume(returning: stale)
+                var receipt = Receipt(stale: stale)
+                if let result {
+                    receipt.derivedTTLMax = result.derivedTTLMax
+                }
+                continuation.resume(returning: receipt)
             }
         }
     }
 
-    private func send(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey, to owner: PeerID) async -> FoundValue? {
+    private func send(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey, to owner: PeerID) async -> Receipt {
         @discardableResult
         func post(_ outcome: LoadLease.Outcome) -> Bool {
             cluster.post(endLeaseMessage(outcome, of: lease, key), to: owner)
@@ -105,14 +121,19 @@ package final class LeaseHolder: Sendable {
             if !isPosted {
                 post(.abandoned)
             }
-            return nil
+            return Receipt()
         }
 
         // If the owner may not have received the outcome, also abandon the lease, so that other readers stop waiting. This is safe
         // because the owner ignores a second outcome for the same lease.
         switch await cluster.call(owner, endLeaseMessage(outcome, of: lease, key), timeout: cluster.defaultTimeout, waiting: .unlessSick) {
         case .value(let stale, _, _) where outcome.isFailure:
-            return stale
+            return Receipt(stale: stale)
+        // A plain `ok` is decoded as a value without a stamp.
+        case .value(let empty, _, _) where empty.stamp == .zero:
+            return Receipt(derivedTTLMax: nil)
+        case .absent(_, _, let ttl):
+            return Receipt(derivedTTLMax: ttl)
         case .rejected(.valueTooLarge):
             post(.tooLarge)
         case .rejected(.overloaded):
@@ -120,12 +141,12 @@ package final class LeaseHolder: Sendable {
         case .unanswered:
             post(.abandoned)
             if outcome.isFailure {
-                return await consistency.readExpiredValue(key)
+                return Receipt(stale: await consistency.readExpiredValue(key))
             }
         default:
             break
         }
-        return nil
+        return Receipt()
     }
 
     private func endLeaseMessage(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) -> Message {

@@ -145,7 +145,7 @@ struct NestedBatchRead: Sendable {
         let result = await PrivateLoads.$joining.withValue(privateLoads) {
             await fallbackLoader.loadUnstored(key, by: loader, stamp: cluster.makeStamp(above: .zero))
         }
-        guard let outcome = try inputs.readOutcome(of: result) else {
+        guard let outcome = try inputs.readOutcome(of: inputs.needsOwnerCheck ? result.distrusted : result) else {
             return .found(nil)
         }
         privateLoads?.remember(outcome, of: key.bytes)

@@ -11,7 +11,7 @@ package final class InputRecorder: Sendable {
         var cacheNames: Set<String> = []
         /// The reads that have thrown or are still running. It is unknown what their results depend on, and how long they are valid.
         var unfinishedReads = 0
-        /// The longest `sourceLag` among the input caches that other regions write to.
+        /// The longest `sourceLag` among the input caches whose data source may lag.
         var sourceLag = Duration.zero
         /// Whether the inputs have needed more tags than a value can have.
         var hasOverflowed = false
@@ -246,7 +246,7 @@ package final class InputRecorder: Sendable {
         }
         result.tags = inputs.combinedTags(with: result.tags)
 
-        // Shortly after a change in another region, an input may come from a database that has not received that change yet.
+        // Shortly after a change, an input may come from a database that has not received that change yet.
         let lagStart = tracker.cluster.now.clock.earlier(by: TimeSpan(inputs.sourceLag))
         if inputs.sourceLag > .zero, tracker.entries.store.tagLog.isRemoved(result.tags, in: tracker.cache.index, clock: lagStart) {
             inputs.limitTTL(to: inputs.sourceLag)

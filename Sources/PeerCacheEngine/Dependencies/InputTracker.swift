@@ -34,6 +34,9 @@ package final class InputTracker: Sendable {
         }
     }
 
+    /// Whether only the key's owner can tell if a loaded result is current. See ``ProvisionalLoads``.
+    var needsOwnerCheck: Bool { cache.types.isVersioned }
+
     func warnOnce(_ warning: DependencyWarning) {
         guard dependencyNode.warningLog.admits(warning) else { return }
         cluster.logger.warning(warning.message, metadata: [LogKey.cache.rawValue: "\(cache.name)"])

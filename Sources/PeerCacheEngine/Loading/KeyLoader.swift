@@ -10,9 +10,10 @@ package final class KeyLoader: Sendable {
     package let loads: SingleFlight
     private let entries: CacheEntries
     private let statistics: CacheStatistics
-    private let inputs: InputTracker
+    let inputs: InputTracker
     private let fences: InvalidationFences
     private let resolver: any MissResolver
+    private let provisionalLoads: ProvisionalLoads
 
     init(
         cluster: Cluster,
@@ -24,7 +25,8 @@ package final class KeyLoader: Sendable {
         statistics: CacheStatistics,
         inputs: InputTracker,
         fences: InvalidationFences,
-        resolver: any MissResolver
+        resolver: any MissResolver,
+        provisionalLoads: ProvisionalLoads
     ) {
         self.cluster = cluster
         self.cache = cache
@@ -36,6 +38,7 @@ package final class KeyLoader: Sendable {
         self.inputs = inputs
         self.fences = fences
         self.resolver = resolver
+        self.provisionalLoads = provisionalLoads
     }
 
     /// Starts or joins the load of a key that this peer owns, and waits for its result.
@@ -162,18 +165,14 @@ package final class KeyLoader: Sendable {
     private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, timeLeft: () -> TimeToLive?) -> Bool {
         guard let refreshPoint = cache.refreshPoint else { return false }
         let remaining = timeLeft()
-        let now = cluster.time
-        guard !isProvisional(stamp, timeLeft: remaining) else { return false }
-        return refreshPoint.isReached(hash: hash, stamp: stamp, timeLeft: remaining, now: now)
+        guard refreshPoint.isReached(hash: hash, stamp: stamp, timeLeft: remaining, now: cluster.time) else { return false }
+        return !isProvisional(hash, stamp, timeLeft: remaining)
     }
 
-    /// Returns whether the value may be outdated because the database had not yet received a write from another region. Such a value is
-    /// left to expire, because a refresh would read the same lagging database. See ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)``.
-    private func isProvisional(_ stamp: Stamp, timeLeft: TimeToLive?) -> Bool {
-        guard cache.hasLaggingSource, let timeLeft else { return false }
-        let expiry = cluster.time + timeLeft
-        let lagEnd = stamp.time + TimeSpan(cache.options.sourceLag).roundedUpToMilliseconds
-        return expiry <= lagEnd
+    /// Returns whether the value is left to expire, because a refresh would read the same lagging database.
+    private func isProvisional(_ hash: UInt64, _ stamp: Stamp, timeLeft: TimeToLive?) -> Bool {
+        guard let timeLeft else { return false }
+        return provisionalLoads.expiresWithLag(hash, stamp: stamp, at: cluster.time + timeLeft)
     }
 
     func refreshIfDue(_ key: HashedKey, _ found: FoundValue) {
@@ -207,7 +206,7 @@ package final class KeyLoader: Sendable {
         guard cluster.routing.isOwned(key.hash) else { return false }
         guard let info = key.withView(entries.storedInfo), info.stamp == stamp else { return false }
         let timeLeft = entries.timeLeft(info)
-        guard !isProvisional(stamp, timeLeft: timeLeft) else { return false }
+        guard !isProvisional(key.hash, stamp, timeLeft: timeLeft) else { return false }
         guard progress(of: key, above: stamp) != .paused else { return false }
         // A value that may have been written with `set` is replaced only when an ordinary read would replace it too.
         return timeLeft == .zero || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)

@@ -37,6 +37,31 @@ package enum LoadResult: Sendable {
         guard case .value(let found) = self else { return false }
         return !found.isCacheable
     }
+
+    /// The longest TTL of a value that is derived from this result. An expired entry sets no limit, because it has its own rule.
+    var derivedTTLMax: TimeToLive? {
+        switch self {
+        case .value(let found):
+            found.isExpired ? nil : found.ttl
+        case .absent(let ttl):
+            ttl
+        case .lease, .tooLarge, .notServing, .refused, .failed:
+            .zero
+        }
+    }
+
+    /// The same result with a TTL of zero, so that no value that is derived from it is stored.
+    var distrusted: LoadResult {
+        switch self {
+        case .value(var found):
+            found.ttl = .zero
+            return .value(found)
+        case .absent:
+            return .absent(ttl: .zero)
+        case .lease, .tooLarge, .notServing, .refused, .failed:
+            return self
+        }
+    }
 }
 
 extension FoundValue {

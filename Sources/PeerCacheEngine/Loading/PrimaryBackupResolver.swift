@@ -106,7 +106,6 @@ final class PrimaryBackupResolver: MissResolver {
 
     /// Stores and replicates a result from the loader or the tier. Returns `false` if a newer write or placement has superseded it.
     private func fill(_ content: Content, to key: HashedKey, _ lease: LoadToken, writesBehind: Bool) -> Bool {
-        let content = cache.hasLaggingSource ? limitedBySourceLag(content, of: key, lease.stamp) : content
         guard replicator.access(to: key.hash).mayFill(loadedUnder: lease.placement, current: cluster.routing.digest) else {
             return false
         }
@@ -147,33 +146,11 @@ final class PrimaryBackupResolver: MissResolver {
         case .found(var found, let ttl):
             // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.
             found.isCacheable = fill(.value(found.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
-            entries.adoptStoredTTL(&found, of: key)
             return .found(found)
         case .miss:
             return .miss
         case .unknown:
             return .unknown
-        }
-    }
-
-    /// If a value was loaded within `sourceLag` after a removal, makes the value expire when that lag has passed. The value may be
-    /// outdated, because the database may not yet have the write that caused the removal, especially if another region made that write.
-    private func limitedBySourceLag(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
-        var removed = store.clearWatermark(cache.index)
-        if let info = key.withView(entries.storedInfo), info.isTombstone, !info.isAbsence {
-            removed = max(removed, info.stamp)
-        }
-        guard removed > .zero else { return content }
-        let end = removed.time + TimeSpan(cache.options.sourceLag).roundedUpToMilliseconds
-        guard end > lease.time else { return content }
-        let remaining = (end - lease.time).duration
-        return switch content {
-        case .value(let bytes, let ttl, let isFill, let tags):
-            .value(bytes, ttl: min(ttl ?? remaining, remaining), isFill: isFill, tags: tags)
-        case .absence(let ttl):
-            .absence(ttl: min(ttl, remaining))
-        case .tombstone:
-            content
         }
     }
 }

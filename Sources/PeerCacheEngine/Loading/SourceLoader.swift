@@ -10,6 +10,7 @@ package final class SourceLoader: Sendable {
     private let entries: CacheEntries
     private let statistics: CacheStatistics
     private let inputs: InputTracker
+    let provisionalLoads: ProvisionalLoads
 
     private let oversizedValueLog = LogThrottle<SingleTopic>()
     let tooManyTagsLog = LogThrottle<SingleTopic>()
@@ -32,6 +33,7 @@ package final class SourceLoader: Sendable {
         self.entries = entries
         self.statistics = statistics
         self.inputs = inputs
+        provisionalLoads = ProvisionalLoads(cache: cache, entries: entries)
     }
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
@@ -47,6 +49,7 @@ package final class SourceLoader: Sendable {
     /// Loads a key from the data source. If a waiting caller can load the key, that caller is asked first. Otherwise, the loader runs.
     /// - Parameters:
     ///   - stamp: The stamp to store the result with. The default is `lease`.
+    ///   - known: The key's latest stamp on other peers, if this peer's store may lack it.
     ///   - old: Looks up the value that is being replaced. It is called only if that value is needed.
     ///   - fill: Stores the loaded value or absence, and returns whether it was stored. The waiters receive the result either way.
     /// - Returns: `nil` if the cache has no loader and no caller has loaded the key.
@@ -54,18 +57,20 @@ package final class SourceLoader: Sendable {
         _ key: HashedKey,
         lease: Stamp,
         storedAs stamp: Stamp? = nil,
+        known: Stamp = .zero,
         replacing old: () -> FoundValue? = { nil },
         fill: (Content) async -> Bool
     ) async -> LoadResult? {
         let startedAt = ClusterClock.monotonicNow
         let hasLoader = cache.hasLoader
         let stamp = stamp ?? lease
+        let limit = { (result: ErasedLoader.Result) in self.provisionalLoads.admit(result, of: key, stamp: stamp, known: known) }
         let offersLease = !hasLoader || loads.canGrantLease(lease)
         if offersLease {
             let outcome = await loads.grantLease(lease, replacing: old(), hasLoader: hasLoader)
             switch outcome {
             case .loaded(let loaded):
-                return await storeLoadResult(key, stamp, checksResult: true, since: startedAt, fill: fill) { loaded }
+                return await storeLoadResult(key, stamp, checksResult: true, since: startedAt, limit: limit, fill: fill) { loaded }
             case .failed(let error):
                 return await storeLoadResult(key, stamp, checksResult: true, since: startedAt, fill: fill) { throw error }
             case .tooLarge:
@@ -80,7 +85,7 @@ package final class SourceLoader: Sendable {
             return .failed(CancellationError())
         }
         guard let loader = cache.loader else { return nil }
-        return await storeLoadResult(key, stamp, checksResult: cache.mayServeStale, since: startedAt, fill: fill) {
+        return await storeLoadResult(key, stamp, checksResult: cache.mayServeStale, since: startedAt, limit: limit, fill: fill) {
             try await callLoader(
                 loader,
                 for: key,
@@ -93,12 +98,14 @@ package final class SourceLoader: Sendable {
     /// Runs a load, and stores its result if it is eligible.
     /// - Parameters:
     ///   - checksResult: If true, an absence is cached, and the load fails if its source version is older than the stored value's.
+    ///   - limit: Returns the longest TTL of a result. Zero keeps a value from being stored.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     func storeLoadResult(
         _ key: HashedKey,
         _ stamp: Stamp,
         checksResult: Bool,
         since startedAt: MonotonicTime,
+        limit: (ErasedLoader.Result) -> Duration? = { _ in nil },
         fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?
     ) async -> LoadResult {
@@ -106,19 +113,20 @@ package final class SourceLoader: Sendable {
         defer { statistics.metrics.loadDuration.record(ClusterClock.monotonicNow - startedAt) }
         do {
             guard let result = try await load() else { return .refused }
+            let ttlMax = result.isStored ? limit(result) : nil
             guard let value = result.value else {
                 // A loader that uses `try?` returns nil when it is cancelled, and that must not remove the stored value.
                 let storesAbsence = checksResult && result.isStored && !Task.isCancelled
-                if storesAbsence, let absence = entries.absence(of: key, ttl: result.ttl) {
+                let absenceTTL = Self.shorter(result.ttl ?? cache.options.absentFor, ttlMax)
+                if storesAbsence, let absence = entries.absence(of: key, ttl: absenceTTL) {
                     _ = await fill(absence)
                 }
-                // The stored absence is checked first, because `sourceLag` may have shortened its TTL.
-                let remaining = entries.cachedAbsenceTTL(key) ?? cluster.timeLeft(of: result.ttl, since: stamp)
+                let remaining = entries.cachedAbsenceTTL(key) ?? cluster.timeLeft(of: Self.shorter(result.ttl, ttlMax), since: stamp)
                 return .absent(ttl: result.isStored ? remaining : .zero)
             }
 
             // A remaining TTL of zero also keeps readers from storing the values that they derive from this one.
-            let ttl = entries.ttl(result.ttl, key.hash)
+            let ttl = Self.shorter(entries.ttl(result.ttl, key.hash), ttlMax)
             let remaining = result.isStored ? cluster.timeLeft(of: ttl, since: stamp) : .zero
             var loaded = FoundValue(
                 bytes: value.bytes,
@@ -133,7 +141,9 @@ package final class SourceLoader: Sendable {
             // The value becomes cacheable only when `fill` has stored it.
             guard result.isStored else { return .value(loaded) }
 
-            if isWithinLimits {
+            if ttlMax == .zero {
+                statistics.counters.add(.fillsForgotten)
+            } else if isWithinLimits {
                 loaded.isCacheable = await fill(.value(value.bytes, ttl: ttl, isFill: true, tags: result.tags))
                 finishFill(of: &loaded, key: key, ttl: ttl)
             } else {
@@ -150,6 +160,12 @@ package final class SourceLoader: Sendable {
         }
     }
 
+    /// Returns the shorter of two TTLs. `nil` stands for no expiry.
+    private static func shorter(_ first: Duration?, _ second: Duration?) -> Duration? {
+        guard let first, let second else { return first ?? second }
+        return min(first, second)
+    }
+
     /// Returns whether a value is small enough, and has few enough tags, to be stored. Warns if it does not.
     private func checkLimits(of loaded: FoundValue) -> Bool {
         if loaded.bytes.readableBytes > cluster.valueBytesMax {
@@ -163,9 +179,8 @@ package final class SourceLoader: Sendable {
         return true
     }
 
-    /// Gives a stored value the expiry of its entry, and records that it came from the loader, so that dependent caches may reload it.
+    /// Records whether a stored value has expired, and that it came from the loader, so that dependent caches may reload it.
     private func finishFill(of loaded: inout FoundValue, key: HashedKey, ttl: Duration?) {
-        entries.adoptStoredTTL(&loaded, of: key)
         loaded.isExpired = loaded.isCacheable && loaded.ttl == .zero
         if loaded.isCacheable, ttl != nil, dependencyNode.hasDependents {
             dependencyNode.loadedEntries.insert(key, stamp: loaded.stamp)

@@ -50,6 +50,7 @@ final class LoadServer: Sendable {
     }
 
     /// Passes the result that a lease's holder reports to the load's waiters. If the load has failed, the holder may get a stale value.
+    /// If the holder cannot tell how long its result is valid, the response is `absent` with that TTL.
     func endLease(_ request: CacheRequest, number: UInt64, replacing known: Stamp, _ reported: Request.LeaseOutcome) {
         let key = request.key
         let reply = request.reply
@@ -69,7 +70,9 @@ final class LoadServer: Sendable {
                 reply.reject(.discarded)
                 return
             }
-            if !result.hasFailed {
+            if !result.hasFailed, keyLoader.inputs.needsOwnerCheck {
+                reply.send(.absent(ttl: result.derivedTTLMax))
+            } else if !result.hasFailed {
                 reply.send(.ok)
             } else if let stale = keyLoader.staleValue(key, known: known) {
                 reply.send(.value(stale))

@@ -47,7 +47,7 @@ package struct WireCache: Hashable, Sendable {
     }
 }
 
-/// The options that restrict where a cache's values are stored. Older peers do not announce them.
+/// The options that restrict where and how long a cache's values are stored. Older peers do not announce them.
 package struct HostOptions: Hashable, Sendable {
     package var bypassesTier: Bool
     package var staysInRegion: Bool
@@ -55,6 +55,8 @@ package struct HostOptions: Hashable, Sendable {
     package var memoryMax: UInt64
     /// The size of the store for which ``memoryMax`` was chosen, or zero if there is no limit.
     package var storeBytes: UInt64
+    /// The cache's `sourceLag`, or zero if the application has not set it.
+    package var sourceLag = TimeToLive.zero
 
     package init(bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
         self.bypassesTier = bypassesTier

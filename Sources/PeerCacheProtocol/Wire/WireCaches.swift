@@ -29,6 +29,7 @@ package enum WireCaches {
             message.has_options = 1
             message.memory_max = options.memoryMax
             message.store_bytes = options.storeBytes
+            message.source_lag_ms = options.sourceLag.milliseconds
             message.bypasses_tier = options.bypassesTier ? 1 : 0
             message.stays_in_region = options.staysInRegion ? 1 : 0
         }
@@ -64,6 +65,7 @@ package enum WireCaches {
                 memoryMax: message.memory_max,
                 storeBytes: message.store_bytes
             )
+            cache.hostOptions?.sourceLag = TimeToLive(milliseconds: message.source_lag_ms)
         }
         return cache
     }

@@ -55,7 +55,8 @@ struct LoaderLayer {
             statistics: local.statistics,
             inputs: local.inputs,
             fences: local.fences,
-            resolver: resolver
+            resolver: resolver,
+            provisionalLoads: sourceLoader.provisionalLoads
         )
 
         fallbackLoader = FallbackLoader(
