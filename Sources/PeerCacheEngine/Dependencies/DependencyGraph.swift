@@ -8,6 +8,7 @@ package final class DependencyGraph: Sendable {
     package final class Node: Sendable {
         fileprivate let isInput = Atomic(false)
         fileprivate let isDependent = Atomic(false)
+        fileprivate let dependsOnItself = Atomic(false)
         /// Whether this process has changed the cache.
         fileprivate let hasChanged = Atomic(false)
         let removals = Lock(DerivedRemovalQueue())
@@ -24,6 +25,8 @@ package final class DependencyGraph: Sendable {
 
         package var hasDependents: Bool { isInput.load(ordering: .sequentiallyConsistent) }
         var hasInputs: Bool { isDependent.load(ordering: .relaxed) }
+        /// Whether the cache is an indirect input of itself.
+        var isOnCycle: Bool { dependsOnItself.load(ordering: .sequentiallyConsistent) }
 
         /// Records that this process has changed the cache, and returns whether the cache has dependents. Both flags are sequentially
         /// consistent, so either this call sees a new dependency, or ``DependencyGraph/add(_:dependsOn:isRelayed:)`` sees the change.
@@ -88,8 +91,28 @@ package final class DependencyGraph: Sendable {
         for input in added {
             node(input).isInput.store(true, ordering: .sequentiallyConsistent)
         }
+        markCycles(through: name)
         removeValuesDerivedBeforeChanges(toInputs: added)
         return true
+    }
+
+    /// Marks the caches that are both dependents and inputs of a cache, directly or indirectly.
+    private func markCycles(through name: String) {
+        let edges = state.withLock(\.dependents)
+        var reversedEdges: [String: [String]] = [:]
+        for input in Self.postOrder(from: name, edges: edges) {
+            for dependent in edges[input] ?? [] {
+                reversedEdges[dependent, default: []].append(input)
+            }
+        }
+        let members = Self.postOrder(from: name, edges: reversedEdges)
+        guard members.count > 1 else { return }
+        for member in members {
+            let wasMarked = node(member).dependsOnItself.exchange(true, ordering: .sequentiallyConsistent)
+            if !wasMarked {
+                cluster.logger.warning(DependencyWarning.cycle.message, metadata: [LogKey.cache.rawValue: "\(member)"])
+            }
+        }
     }
 
     /// Removes derived values that this process's earlier changes did not remove, because it did not know the dependency yet.
@@ -113,11 +136,12 @@ package final class DependencyGraph: Sendable {
         state.withLock { $0.announcedInputs[name] ?? [] }
     }
 
-    /// Returns the direct and indirect dependents of a cache. Each comes after all of its inputs, unless they form a cycle.
+    /// Returns the direct and indirect dependents of a cache. Each comes after all of its inputs, unless they form a cycle. A
+    /// cache on a cycle is its own dependent.
     func dependents(of name: String) -> [UntypedCache] {
         let edges = state.withLock(\.dependents)
         // The cache itself comes last in post-order.
-        let names = Self.postOrder(from: name, edges: edges).dropLast().reversed()
+        let names = Self.postOrder(from: name, edges: edges).dropLast(node(name).isOnCycle ? 0 : 1).reversed()
         let dependents = names.compactMap { name in
             // A test may release its standalone peer, which empties the registry, and keep using the caches.
             caches[name] ?? caches.inUse.last { $0.name == name }

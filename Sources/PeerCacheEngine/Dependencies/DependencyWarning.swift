@@ -4,6 +4,7 @@ enum DependencyWarning: Hashable, Sendable {
     case noRecordedInputs
     case unreadInput(name: String)
     case tooManyBatchInputs
+    case cycle
 
     var message: Logger.Message {
         switch self {
@@ -21,6 +22,11 @@ enum DependencyWarning: Hashable, Sendable {
             """
             A loader made no recorded read of cache "\(name)" in \(UnreadInputs.watchedBuildCount) loads, although `dependsOn` lists it; \
             if it reads that cache in a future or a detached task, use `LoaderContext`
+            """
+        case .cycle:
+            """
+            Cache depends on itself through other caches, so its values are not stored for a few seconds after an input changes; \
+            split the caches until `dependsOn` has no cycle
             """
         case .tooManyBatchInputs:
             """

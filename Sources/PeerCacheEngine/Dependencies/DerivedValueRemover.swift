@@ -127,12 +127,17 @@ package final class DerivedValueRemover: Sendable {
 
     /// Removes the tags from one dependent cache after another. If two levels were removed concurrently, a value could be rebuilt from an
     /// input that is about to be removed.
+    ///
+    /// A cycle has no such order, so its caches get an extra removal first. That keeps their owners from storing values with these tags
+    /// until the deadline (``ProvisionalLoads``), and the second removal covers the values that were stored in between.
     private func removeFromDependents(_ tags: [HashedTag]) async -> Bool {
         // A peer that has not joined its cluster yet does not know all members.
         guard cluster.lifecycle.hasJoined else { return false }
         let deadline = cluster.removalDeadline
+        let dependents = dependencies.dependents(of: cache.name)
+        let onCycles = dependents.filter(\.inputs.dependencyNode.isOnCycle)
         var isConfirmed = true
-        for dependent in dependencies.dependents(of: cache.name) {
+        for dependent in onCycles + dependents {
             do {
                 _ = try await dependent.bulkRemover.removeTags(tags, until: deadline)
             } catch {

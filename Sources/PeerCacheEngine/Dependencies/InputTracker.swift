@@ -35,7 +35,13 @@ package final class InputTracker: Sendable {
     }
 
     /// Whether only the key's owner can tell if a loaded result is current. See ``ProvisionalLoads``.
-    var needsOwnerCheck: Bool { cache.types.isVersioned }
+    var needsOwnerCheck: Bool { cache.types.isVersioned || dependencyNode.isOnCycle }
+
+    /// Whether a load may have read an input that a removal had not reached yet on its way around a cycle of caches.
+    func mayOverlapCycleRemoval(_ tags: ValueTags, loadedAt stamp: Stamp) -> Bool {
+        guard dependencyNode.isOnCycle else { return false }
+        return entries.store.tagLog.mayBeRemoved(tags, in: cache.index, loadedAt: stamp.clock.earlier(by: cluster.callTimeout))
+    }
 
     func warnOnce(_ warning: DependencyWarning) {
         guard dependencyNode.warningLog.admits(warning) else { return }

@@ -5,16 +5,15 @@ package final class InvalidationFences: Sendable {
     private let store: ByteStore
     package let pendingRemovals: PendingRemovals
     private let recentInvalidations: RecentInvalidations
-    private let dependencyNode: DependencyGraph.Node
+    private let inputs: InputTracker
 
-    init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore, pendingRemovals: PendingRemovals, dependencyNode: DependencyGraph.Node)
-    {
+    init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore, pendingRemovals: PendingRemovals, inputs: InputTracker) {
         self.cluster = cluster
         self.cache = cache
         self.store = store
         self.pendingRemovals = pendingRemovals
         recentInvalidations = pendingRemovals.recent
-        self.dependencyNode = dependencyNode
+        self.inputs = inputs
     }
 
     package func invalidationFence(for key: HashedKey) -> InvalidationFence {
@@ -70,12 +69,17 @@ package final class InvalidationFences: Sendable {
     /// the reader switches to a newer load. All such readers share the newer load, and no reader has to switch twice.
     /// - Parameter makeMiss: Creates the request. It receives a stamp, and only loads that began after that stamp may be shared.
     func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
+        // On a cycle, even a load that began after the removal may have read a stale input.
+        let arrival = inputs.dependencyNode.isOnCycle ? cluster.makeStamp(above: .zero) : .zero
         var miss = makeMiss(.zero)
         let log = store.tagLog
         let latestRemoval = log.latestClock(in: cache.index)
         guard latestRemoval > .zero else { return miss }
-        miss.retryIfStale = { [index = cache.index, dependencyNode] stamp, tags in
-            let tags = tags ?? Self.tagsOfAbsence(in: dependencyNode)
+        miss.retryIfStale = { [index = cache.index, inputs] stamp, tags in
+            let tags = tags ?? Self.tagsOfAbsence(in: inputs.dependencyNode)
+            if stamp < arrival, inputs.mayOverlapCycleRemoval(tags, loadedAt: stamp) {
+                return makeMiss(arrival)
+            }
             guard stamp.clock <= latestRemoval, log.mayBeRemoved(tags, in: index, loadedAt: stamp.clock) else { return nil }
             return makeMiss(Stamp(clock: latestRemoval, origin: .max))
         }

@@ -16,16 +16,21 @@ final class ProvisionalLoads: Sendable {
 
     private let cache: CacheDescriptor
     private let entries: CacheEntries
+    private let inputs: InputTracker
     private let loads = Lock(RecentTable<Load>(generationCountMax: ProvisionalLoads.generationCountMax))
 
-    init(cache: CacheDescriptor, entries: CacheEntries) {
+    init(cache: CacheDescriptor, entries: CacheEntries, inputs: InputTracker) {
         self.cache = cache
         self.entries = entries
+        self.inputs = inputs
     }
 
     /// Records a load, and returns the longest TTL of its result. Zero means that the result must not be stored.
     /// - Parameter known: The key's latest stamp on other peers, if this peer's store may lack it.
     func admit(_ result: ErasedLoader.Result, of key: HashedKey, stamp: Stamp, known: Stamp) -> Duration? {
+        if inputs.mayOverlapCycleRemoval(result.tags, loadedAt: stamp) {
+            return .zero
+        }
         guard cache.hasLaggingSource || cache.types.isVersioned else { return nil }
         let stored = key.withView(entries.rememberStoredVersion)
         let version = result.value.map { cache.version(of: $0.bytes) }

@@ -33,7 +33,7 @@ package final class SourceLoader: Sendable {
         self.entries = entries
         self.statistics = statistics
         self.inputs = inputs
-        provisionalLoads = ProvisionalLoads(cache: cache, entries: entries)
+        provisionalLoads = ProvisionalLoads(cache: cache, entries: entries, inputs: inputs)
     }
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.

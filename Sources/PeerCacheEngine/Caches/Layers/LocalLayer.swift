@@ -61,7 +61,7 @@ struct LocalLayer {
             cache: descriptor,
             store: services.store,
             pendingRemovals: services.pendingRemovals,
-            dependencyNode: dependencyNode
+            inputs: inputs
         )
 
         bulkRemover = BulkRemover(
