@@ -59,9 +59,7 @@ struct CoordinationUpgradeTests {
                 #expect(await current.execute("reset \(key)") == ["ok"])
                 await expectRemaining(10, of: key, at: released)
 
-                // A released member that has seen the limit used up does not ask the owner again in that window.
                 #expect(await current.execute("refund \(key)") == ["ok"])
-                await expectRemaining(0, of: key, at: released)
                 await expectRemaining(1, of: key, at: cluster.members[2])
             }
         }

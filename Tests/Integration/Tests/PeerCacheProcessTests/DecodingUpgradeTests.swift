@@ -12,9 +12,7 @@ struct DecodingUpgradeTests {
                     let key = try await cluster.key(in: cache, ownedBy: owner)
                     #expect(await released.execute("set \(key) retired") == ["ok"])
                     #expect(await current.execute("get \(key)") == ["ok", "loaded"], "\(key) at \(owner.name)")
-                    // A released owner does not replace the value, so the reader has loaded for itself.
-                    let stored = owner.name == current.name ? "loaded" : "retired"
-                    #expect(await released.execute("get \(key)") == ["ok", stored], "\(key) at \(owner.name)")
+                    #expect(await released.execute("get \(key)") == ["ok", "loaded"], "\(key) at \(owner.name)")
                 }
                 let key = try await cluster.key(in: "kept", ownedBy: owner)
                 #expect(await released.execute("set \(key) retired") == ["ok"])

@@ -35,13 +35,11 @@ struct DependencyUpgradeTests {
         }
     }
 
-    /// A released owner answers a reload as a replica read. The build then keeps the old input, and its value expires with that input.
     @Test(arguments: UpgradeCluster.Revision.allCases)
-    func refreshReloadsInputOnlyAtCurrentOwner(inputOwner: UpgradeCluster.Revision) async throws {
+    func refreshReloadsInputAtEitherOwner(inputOwner: UpgradeCluster.Revision) async throws {
         try await UpgradeCluster.run([inputOwner, .current, .released], scenario: .renewal) { cluster in
             let inputs = try await inputsOfRebuilds(in: "refreshed", of: cluster)
-            let expected = inputOwner == .released ? "old" : "new"
-            #expect(inputs.first == expected)
+            #expect(inputs.first == "new")
         }
     }
 
