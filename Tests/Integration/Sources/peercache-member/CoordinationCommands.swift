@@ -24,12 +24,10 @@ struct CoordinationCommands: Sendable {
         case ("take", 3):
             let decision = await limiter.take(words[1])
             return "ok \(!decision.isAllowed ? 0 : decision.isLocal ? 2 : 1)"
-        #if !RELEASED
         case ("refund", 3):
             return await limiter.refund(words[1]) ? "ok" : "indeterminate"
         case ("reset", 3):
             return await limiter.reset(words[1]) ? "ok" : "indeterminate"
-        #endif
         case ("claim", 3):
             return try await peer.claim(words[1], for: .hours(1)) ? "ok 1" : "ok 0"
         case ("publish", 3):

@@ -38,11 +38,9 @@ struct DerivedCaches: Sendable {
         case "invalidate":
             await items.invalidate(words[1])
             return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "indeterminate"
-        #if !RELEASED
         case "invalidate-all":
             await items.invalidateAll()
             return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "indeterminate"
-        #endif
         default:
             return nil
         }
