@@ -165,8 +165,6 @@ package final class CacheEntries: Sendable {
     private func trackingVersion(of content: ContentView, for key: KeyView) -> ContentView {
         guard let knownVersions else { return content }
         switch content {
-        case .value(_, _, .fill, _):
-            return content
         case .tombstone(nil), .absence:
             _ = rememberStoredVersion(key)
             return content
@@ -177,13 +175,13 @@ package final class CacheEntries: Sendable {
             let version = SourceVersion.read(value) ?? 0
             knownVersions.record(version, of: key.hash, at: cluster.time)
             // A value that cannot be loaded again must keep its TTL.
-            guard cache.hasLoader || hasStoredLoadedValue.load(ordering: .relaxed) else { return content }
+            guard kind != .fill, cache.hasLoader || hasStoredLoadedValue.load(ordering: .relaxed) else { return content }
             guard let limit = knownVersions.lifetime(of: version, for: key.hash, at: cluster.time)?.duration else { return content }
             return .value(value, ttl: min(ttl ?? limit, limit), kind, tags: tags)
         }
     }
 
-    /// Returns the key's entry, and remembers its source version, which may have come from a load or a handoff.
+    /// Returns the key's entry, and remembers its source version, which may have come from a handoff.
     func rememberStoredVersion(_ key: KeyView) -> EntryInfo? {
         guard let info = store.entryInfoWithVersion(cache.id(key.hash), key.bytes.bytes) else { return nil }
         if info.sourceVersion > 0 {

@@ -1,4 +1,4 @@
-/// Remembers the highest source version of a cache's recently changed keys (`protocol.md, "Provisional values"`).
+/// Remembers the highest source version of a cache's recently stored keys (`protocol.md, "Provisional values"`).
 ///
 /// The store knows a version only while it has the key's entry, which an invalidation, a tag removal or an eviction takes away. A lower
 /// version that arrives afterwards comes either from a lagging database, or from a row that was deleted and created again. The cache cannot
@@ -19,10 +19,12 @@ final class KnownVersions: Sendable {
 
     func record(_ version: UInt64, of hash: UInt64, at time: WallTime) {
         records.withLock { records in
+            var highest = Record(version: version, firstSeen: time)
             if let known = records[hash], known.version >= version, time - known.firstSeen < ByteStore.tombstoneLifetime {
-                return
+                highest = known
             }
-            records.insert(Record(version: version, firstSeen: time), for: hash)
+            // An unchanged record is inserted again, so that the table does not forget a key that is in use.
+            records.insert(highest, for: hash)
         }
     }
 

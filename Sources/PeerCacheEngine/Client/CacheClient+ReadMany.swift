@@ -33,7 +33,7 @@ extension CacheClient {
                 results[index] = .unresolved
             case .cacheable(let value):
                 recorder.record(keys.hashes[index], in: inputs, value.found)
-            case .absent where cache.hasLoader && !cache.mayServeStale && !inputs.needsOwnerCheck:
+            case .absent where cache.hasLoader && !cache.mayServeStale && !inputs.mayBeLaggingInsert(keys.hashes[index]):
                 recorder.record(keys.hashes[index], in: inputs, nil)
             // The recorder needs the value's tags and TTL, or the TTL of a cached absence, which only an individual read returns.
             case .bytes, .absent, .unresolved:

@@ -65,7 +65,8 @@ package final class LeaseHolder: Sendable {
     package func end(_ lease: LoadLease, of key: HashedKey, _ outcome: LoadLease.Outcome) async -> FoundValue? {
         let fence = fences.invalidationFence(for: key)
         let receipt = await report(outcome, of: lease, key)
-        if case .loaded = outcome, keyLoader.inputs.needsOwnerCheck {
+        // The recorder has its own rule for a result that had expired when it was loaded.
+        if case .loaded(let result) = outcome, result.ttl != .zero, keyLoader.inputs.needsOwnerCheck {
             keyLoader.inputs.activeRecorder?.limitTTL(to: receipt.derivedTTLMax?.duration)
         }
         guard var found = receipt.stale else { return nil }

@@ -55,20 +55,23 @@ package final class InputRecorder: Sendable {
     package let renewal: InputRenewal?
     /// Whether a load without recorded reads is assumed to have lost its context.
     private let expectsReads: Bool
+    /// When the load began.
+    private let start: ClockReading
 
     /// The most keys in one call of a dependent cache's batch loader. Each value gets the tags of the whole call, and this number leaves
     /// room for three tags per key.
     package static let batchKeysMax = 60
 
-    init(inputNames: [String], renewal: InputRenewal?, expectsReads: Bool) {
+    init(inputNames: [String], renewal: InputRenewal?, expectsReads: Bool, start: ClockReading) {
         self.inputNames = inputNames
         self.renewal = renewal
         self.expectsReads = expectsReads
+        self.start = start
     }
 
     /// Returns an empty recorder for a batch loader's call. Its reads are then added to the recorder of each key with ``merge(_:)``.
     package func makeSibling() -> InputRecorder {
-        InputRecorder(inputNames: inputNames, renewal: renewal, expectsReads: expectsReads)
+        InputRecorder(inputNames: inputNames, renewal: renewal, expectsReads: expectsReads, start: start)
     }
 
     package func merge(_ other: InputRecorder) {
@@ -247,7 +250,7 @@ package final class InputRecorder: Sendable {
         result.tags = inputs.combinedTags(with: result.tags)
 
         // Shortly after a change, an input may come from a database that has not received that change yet.
-        let lagStart = tracker.cluster.now.clock.earlier(by: TimeSpan(inputs.sourceLag))
+        let lagStart = start.earlier(by: TimeSpan(inputs.sourceLag))
         if inputs.sourceLag > .zero, tracker.entries.store.tagLog.isRemoved(result.tags, in: tracker.cache.index, clock: lagStart) {
             inputs.limitTTL(to: inputs.sourceLag)
         }

@@ -43,6 +43,16 @@ package final class InputTracker: Sendable {
         return entries.store.tagLog.mayBeRemoved(tags, in: cache.index, loadedAt: stamp.clock.earlier(by: cluster.callTimeout))
     }
 
+    /// Whether a key that the running load has found missing may be a new row that a lagging database does not have yet. A recent change
+    /// shows in the tag log of the load's own cache, which an observer does not keep.
+    func mayBeLaggingInsert(_ hash: UInt64) -> Bool {
+        guard cache.types.isVersioned else { return false }
+        guard let dependent = LoadContext.current?.tracker, !cluster.isObserver else { return true }
+        let tags = ValueTags([.input(keyHash: hash), .input(cache)])
+        let since = cluster.now.clock.earlier(by: ByteStore.tombstoneLifetime)
+        return entries.store.tagLog.mayBeRemoved(tags, in: dependent.cache.index, loadedAt: since)
+    }
+
     func warnOnce(_ warning: DependencyWarning) {
         guard dependencyNode.warningLog.admits(warning) else { return }
         cluster.logger.warning(warning.message, metadata: [LogKey.cache.rawValue: "\(cache.name)"])
@@ -64,7 +74,7 @@ package final class InputTracker: Sendable {
     ///   - renewal: Selects the inputs that are reloaded first.
     package func makeInputRecorder(expectsReads: Bool = true, renewal: InputRenewal? = nil) -> InputRecorder? {
         guard dependencyNode.hasInputs, !cache.options.inputNames.isEmpty else { return nil }
-        return InputRecorder(inputNames: cache.options.inputNames, renewal: renewal, expectsReads: expectsReads)
+        return InputRecorder(inputNames: cache.options.inputNames, renewal: renewal, expectsReads: expectsReads, start: cluster.now.clock)
     }
 
     /// The recorder of the current task's load, if this cache is one of that load's inputs.

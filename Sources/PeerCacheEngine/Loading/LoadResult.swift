@@ -38,11 +38,11 @@ package enum LoadResult: Sendable {
         return !found.isCacheable
     }
 
-    /// The longest TTL of a value that is derived from this result. An expired entry sets no limit, because it has its own rule.
+    /// The longest TTL of a value that is derived from this result.
     var derivedTTLMax: TimeToLive? {
         switch self {
         case .value(let found):
-            found.isExpired ? nil : found.ttl
+            found.ttl
         case .absent(let ttl):
             ttl
         case .lease, .tooLarge, .notServing, .refused, .failed:

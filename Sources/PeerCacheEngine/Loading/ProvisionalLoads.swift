@@ -41,9 +41,10 @@ final class ProvisionalLoads: Sendable {
         // An absence has no version, so it may predate any known one.
         let versionLimit = entries.knownVersions?.lifetime(of: version ?? 0, for: key.hash, at: stamp.time)
         var latest = max(known, entries.knownStamp(key))
-        // A removal with a version needs no waiting time, because the version tells whether the result includes that change.
+        // A removal with a version needs no waiting time, because the version tells whether the result includes that change. An
+        // earlier invalidation still counts, because it may stand for a later change.
         if !cache.hasLaggingSource, let stored, stored.isTombstone, stored.sourceVersion > 0, stored.stamp == latest {
-            latest = .zero
+            latest = entries.store.invalidationWatermark(of: cache.id(key.hash))
         }
         let lagEnd = recordLoad(of: key, stamp: stamp, tags: result.tags, after: latest)
         guard lagEnd > stamp.time else { return versionLimit?.duration }

@@ -145,9 +145,15 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases, Invalidation.allCases)
     func invalidationKeepsTheKnownVersion(kind: Kind, invalidation: Invalidation) async throws {
         try await withRows(Self.versioned, kind.options) { _, rows in
-            try await remove(from: rows[0], sourceVersion: 2)
+            // The cache learns some versions from removals, and the others from loads.
             setReplica(to: "2")
-            try await expect(rows, "2")
+            for key in Self.keys {
+                if key.isMultiple(of: 2) {
+                    try await rows[0].remove(key, sourceVersion: 2)
+                } else {
+                    try await rows[0].expect(key, "2")
+                }
+            }
             try await invalidation.run(in: rows[1])
 
             // The next loads read another replica, which lags by more than the default `sourceLag`.
@@ -194,7 +200,52 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func lateVersionedRemovalDoesNotHideAnInvalidation() async throws {
+        try await withRows(peers: 1, Self.versioned) { _, rows in
+            setReplica(to: "2")
+            try await Invalidation.key.run(in: rows[0])
+            try await remove(from: rows[0], sourceVersion: 2)
+            try await expect(rows, "2")
+
+            setReplica(to: "3")
+            try await ClusterClock.sleep(for: .seconds(5))
+            try await expect(rows, "3")
+        }
+    }
+
+    @Test func buildLoadsAnUnchangedMissingRowOnce() async throws {
+        try await withTestCluster(2) { cluster in
+            let summaries = cluster.peers.map { peer in
+                let rows = peer.cache("rows", key: Int.self, value: String.self, codec: Self.versioned) { replica.query($0) }
+                return self.summaries(peer, of: rows, by: .getMany)
+            }
+            try await cluster.settle()
+            try await expect(summaries, "none")
+            #expect(replica.queries == Self.keys.count)
+        }
+    }
+
     // MARK: Source lag
+
+    @Test(arguments: [true, false]) func buildThatEndsAfterTheLagExpires(isVersioned: Bool) async throws {
+        let options = CacheOptions(staleFor: .minutes(10), sourceLag: isVersioned ? nil : .seconds(5))
+        try await withRows(peers: 1, isVersioned ? Self.versioned : .utf8, options) { cluster, rows in
+            let summaries = summaries(cluster.peers[0], of: rows[0], by: .get)
+            await rows[0].invalidate(0)
+            try await ClusterClock.sleep(for: .seconds(3))
+            let built = try await summaries.getOrLoad(0) {
+                try await rows[0].getOrLoad(0) {
+                    try await ClusterClock.sleep(for: .seconds(3))
+                    return "1"
+                }
+            }
+            #expect(built == "1")
+
+            setReplica(to: "2")
+            try await ClusterClock.sleep(for: .seconds(2))
+            try await expect([summaries], "2")
+        }
+    }
 
     @Test(arguments: Kind.allCases, Invalidation.allCases)
     func valueLoadedWithinTheLagExpires(kind: Kind, invalidation: Invalidation) async throws {
