@@ -162,7 +162,11 @@ extension Cache {
         let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, tracker: untyped.inputs)
         let loaded: Loaded<Value> = try await context.run { try await load(replaced) }
         var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
-        inputs?.apply(to: &result, of: key, in: untyped.inputs, old: old)
+        if loaded.isAmendment {
+            result = await amend(old, of: key, with: result)
+        } else {
+            inputs?.apply(to: &result, of: key, in: untyped.inputs, old: old)
+        }
         untyped.sourceLoader.resolveTTL(of: &result, key)
         return ClosureResult(original: loaded.value, encoded: result)
     }

@@ -5,6 +5,8 @@ public struct Loaded<Value: Sendable>: Sendable {
     /// The value's tags. If this is nil and the value has not changed, the old tags are kept.
     let tags: [String]?
     let isStored: Bool
+    /// Whether the value was made from the old value instead of the data source.
+    var isAmendment = false
 
     /// Creates the result of a load.
     /// - Parameters:

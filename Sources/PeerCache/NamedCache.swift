@@ -7,12 +7,6 @@ public protocol NamedCache: Sendable {
 }
 
 extension Cache: NamedCache {
-    /// Makes the value that the current task is loading depend on all entries of its input caches. Call this if the load returns an old
-    /// value, whose inputs are no longer known, instead of the result of its own reads.
-    package func dependOnAllInputs() {
-        LoadContext.current?.inputs?.replaceWithUnknownInputs()
-    }
-
     /// Makes the value that the current task is loading independent of the inputs that the load has read so far.
     package func discardRecordedInputs() {
         LoadContext.current?.inputs?.discardInputs()

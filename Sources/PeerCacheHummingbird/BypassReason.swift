@@ -15,15 +15,5 @@ enum BypassReason: String, Error {
     case tooLarge = "too_large"
     /// The response's headers allow caching, but an earlier response for the same URL could not be cached.
     case earlierResponse = "earlier_response"
-
-    /// Whether a URL that is normally cacheable may return such a response now and then. The other reasons are the handler's policy.
-    var mayBeAccidental: Bool {
-        switch self {
-        case .status, .setCookie, .tooLarge, .tooManyTags, .expires:
-            true
-        case .noLifetime, .credentials, .cacheControl, .vary, .eventStream, .earlierResponse:
-            false
-        }
-    }
 }
 #endif

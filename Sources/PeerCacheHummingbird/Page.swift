@@ -146,10 +146,8 @@ final class Page: Sendable {
         return copy(policy: extended, completedAt: now, unsharedCounts: unsharedCounts)
     }
 
-    func countingUnsharedResponse(to credentials: Credentials) -> Page {
-        var counts = unsharedCounts
-        counts.add(credentials)
-        return copy(policy: policy, completedAt: completedAt, unsharedCounts: counts)
+    func with(_ counts: UnsharedCounts) -> Page {
+        copy(policy: policy, completedAt: completedAt, unsharedCounts: counts)
     }
 
     private func copy(policy: CachePolicy, completedAt: WallTime, unsharedCounts: UnsharedCounts) -> Page {

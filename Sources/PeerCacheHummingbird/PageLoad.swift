@@ -16,13 +16,15 @@ struct PageLoad {
     /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
     /// An entry with this time to live expires at once, and stays in the cache for `staleFor`.
-    private static let shortestTTL = Duration.milliseconds(1)
+    static let shortestTTL = Duration.milliseconds(1)
+    /// How long the first variant stays at least, so that the requests that have waited for a slow handler can still read it.
+    private static let firstVariantTTLMin = Duration.milliseconds(100)
 
     let cache: ResponseCache
     let request: Request
     let directives: RequestDirectives
     let urlKey: String
-    /// The URL's list of variants if this load is for a variant, or nil if it is for the URL itself.
+    /// The list that has led to this load's key, or nil if the load is for the URL itself.
     let variants: Variants?
     /// The entry that this load replaces, if the cache still has one.
     let old: ReplacedValue<CachedResponse>?
@@ -89,8 +91,14 @@ struct PageLoad {
             scheme: directives.scheme
         )
         result = .success(page.makeResponse(to: request, directives, now: nil))
-        if let extended = extendedVariants(for: response) {
-            return await entry(for: extended)
+
+        let names = headerNames(adding: response.headers.vary)
+        if case .varies(let list)? = old?.value, Set(list.headerNames) == Set(names) {
+            // A new ID would make the variants unreachable. Each of them is refreshed under its own lease.
+            return .amendment(.varies(list), ttl: ResponseCache.markerTTL)
+        }
+        if names != knownHeaderNames {
+            return await startList(of: names, with: page, ttl: remaining, startedAt: startedAt)
         }
         return Loaded(.page(page), ttl: remaining, tags: response.headers.cacheTags)
     }
@@ -108,7 +116,7 @@ struct PageLoad {
 
     private var hasFailed: Bool { result?.isServerFailure == true }
 
-    private mutating func entryAfterUnsharedResult(_ reason: BypassReason) -> Loaded<CachedResponse> {
+    private func entryAfterUnsharedResult(_ reason: BypassReason) -> Loaded<CachedResponse> {
         // No part of the result is stored. A failed read of an input would otherwise keep the marker from being stored.
         cache.pages.discardRecordedInputs()
         switch old?.value {
@@ -118,7 +126,7 @@ struct PageLoad {
             return marker(adding: reason, to: page.unsharedCounts)
         case .varies(let list):
             // The URL's pages can only be reached through this list.
-            return Loaded(.varies(list), ttl: Self.pauseAfterError)
+            return .amendment(.varies(list), ttl: Self.pauseAfterError)
         case .uncacheable(let counts):
             return marker(adding: reason, to: counts)
         case nil:
@@ -126,33 +134,25 @@ struct PageLoad {
         }
     }
 
-    /// Keeps the old page. If the handler has failed, the page also answers this request, as far as its policy allows.
-    private mutating func entry(keeping page: Page) -> Loaded<CachedResponse> {
-        guard page.matchesScheme(of: directives), page.isShared(with: directives) else { return unchanged }
+    /// Keeps the old page. If the handler has failed, the page answers the waiting requests, as far as its policy allows.
+    private func entry(keeping page: Page) -> Loaded<CachedResponse> {
         let now = cache.now
         // An entry that has not expired is loaded only for a client's reload, which must not shorten its life.
         let hasExpired = old?.ttl == .zero || !page.isUsable(now)
 
         if hasFailed, let stale = page.staleIfError(now) {
-            result = .success(stale.makeResponseReplacingError(to: request, directives, now: now))
-            return entry(.page(stale), invalidatedWith: page, ttl: Self.pauseAfterError, isStored: hasExpired)
+            return .amendment(.page(stale), ttl: Self.pauseAfterError, isStored: hasExpired)
         }
         guard hasExpired else { return unchanged }
-        let counted = page.countingUnsharedResponse(to: directives.credentials)
-        return entry(.page(counted), invalidatedWith: page, ttl: Self.shortestTTL)
-    }
-
-    /// Returns an entry that is removed by every invalidation that would have removed the old page.
-    private func entry(_ value: CachedResponse, invalidatedWith page: Page, ttl: Duration, isStored: Bool = true) -> Loaded<CachedResponse>
-    {
-        cache.pages.dependOnAllInputs()
-        return Loaded(value, ttl: ttl, tags: page.response.headers.cacheTags, isStored: isStored)
+        var counts = page.unsharedCounts
+        counts.add(directives.credentials)
+        return .amendment(.page(page.with(counts)), ttl: Self.shortestTTL)
     }
 
     private func marker(adding reason: BypassReason, to counts: UnsharedCounts) -> Loaded<CachedResponse> {
         var counts = counts
-        let isPersonal = directives.credentials != .anonymous && !hasFailed
-        if isPersonal || !reason.mayBeAccidental {
+        // A response that only its request's credentials keep from being cached is no accident.
+        if reason == .credentials {
             counts.startBypass(for: directives.credentials)
         } else {
             counts.add(directives.credentials)
@@ -179,30 +179,36 @@ struct PageLoad {
                 return unchanged
             }
         }
-        // The list carries the page's tags. Unlike the write above, a load is discarded if an invalidation overtakes it.
-        return entry(.varies(list), invalidatedWith: page, ttl: ResponseCache.markerTTL)
+        // The copy can only be reached through the list, which every invalidation of the page removes.
+        return .amendment(.varies(list), ttl: ResponseCache.markerTTL)
     }
 
-    /// Returns an extended `Variants` if the response's `Vary` lists headers that are not yet part of the key. Otherwise, returns nil.
-    private func extendedVariants(for response: Response) -> Variants? {
-        let known = variants?.headerNames ?? []
-        var names = known
-        for name in response.headers.vary where !names.contains(name) {
+    /// The request headers that are already part of this load's key.
+    private var knownHeaderNames: [HTTPField.Name] { variants?.headerNames ?? [] }
+
+    private func headerNames(adding added: some Sequence<HTTPField.Name>) -> [HTTPField.Name] {
+        var names = knownHeaderNames
+        for name in added where !names.contains(name) {
             names.append(name)
         }
-        return names.count > known.count ? Variants(headerNames: names) : nil
+        return names
     }
 
-    /// Stores a new list of variants under the URL's key, instead of the response.
-    private func entry(for extended: Variants) async -> Loaded<CachedResponse> {
-        if variants == nil {
-            // Each variant has its own inputs. If the list ended with one of them, no variant could be served stale.
+    /// Stores a page as the first variant of a new list, and returns the list. If this load is itself for a variant, the list takes only
+    /// that variant's place, so the others stay.
+    private func startList(of names: [HTTPField.Name], with page: Page, ttl: Duration, startedAt: WallTime) async -> Loaded<CachedResponse>
+    {
+        let list = Variants(headerNames: names)
+        guard let key = list.key(urlKey, request, directives) else {
             cache.pages.discardRecordedInputs()
-            return Loaded(.varies(extended), ttl: ResponseCache.markerTTL)
+            return Loaded(.varies(list), ttl: ResponseCache.markerTTL)
         }
-        // This load is for a variant of the old list. The requests that are waiting for it will find the new list.
-        try? await cache.pages.setUnlessSlow(urlKey, .varies(extended), ttl: ResponseCache.markerTTL)
-        return unchanged
+        let tags = page.response.headers.cacheTags
+        let elapsed = (cache.now - startedAt).duration
+        let variant = Loaded(CachedResponse.page(page), ttl: max(ttl, elapsed + Self.firstVariantTTLMin), tags: tags)
+        try? await cache.pages.setUnlessSlow(key, fromCurrentLoad: variant, elapsed: elapsed)
+        // The list carries the page's tags. Unlike the write above, a load is discarded if an invalidation overtakes it.
+        return Loaded(.varies(list), ttl: ResponseCache.markerTTL, tags: tags)
     }
 }
 #endif

@@ -10,7 +10,7 @@ struct PageLookup {
         case load
         /// Call the handler without caching its response.
         case forward
-        /// Like `forward`, but because of a marker, which a cacheable response removes.
+        /// Like `forward`, but because of earlier responses. A cacheable response ends the bypass.
         case bypass
     }
 
@@ -24,8 +24,6 @@ struct PageLookup {
     private let arrival: WallTime
     private var lastDecisionAt: WallTime
     private var futileWaits = 0
-    /// A page that was too old for the request, but that may still replace an error.
-    private(set) var fallback: Page?
 
     init(_ directives: RequestDirectives, arrival: WallTime) {
         self.directives = directives
@@ -39,11 +37,11 @@ struct PageLookup {
     mutating func decide(_ entry: CachedResponse?, now: @autoclosure () -> WallTime) -> Decision {
         switch entry {
         case .page(let page) where page.matchesScheme(of: directives):
-            guard page.isShared(with: directives) else { return .forward }
+            guard page.policy.audience.includes(directives) else { return .forward }
+            guard !page.unsharedCounts.bypasses(directives.credentials) else { return .bypass }
             if isRecentEnough(page) {
                 return .serve(page)
             }
-            fallback = page
         case .varies(let variants):
             return .lookUpVariant(variants)
         case .uncacheable(let counts) where counts.bypasses(directives.credentials):

@@ -12,16 +12,18 @@ extension ResponseCache {
 
     /// Marks a URL as uncacheable after a load has timed out, so that later requests do not also wait for the slow handler.
     func markAsSlow(_ key: String) async {
-        switch try? await pages.get(key) {
-        case .uncacheable?, nil:
-            try? await pages.setUnlessSlow(key, .uncacheable(.bypassingAll), ttl: Self.markerTTL)
-        case .page?, .varies?:
+        switch await pages.getEvenIfExpired(key) {
+        case .page(let page)? where page.mayStillBeServed(now):
             break
+        case .varies?:
+            break
+        case .page?, .uncacheable?, nil:
+            try? await pages.setUnlessSlow(key, .uncacheable(.bypassingAll), ttl: Self.markerTTL)
         }
     }
 
-    /// Adds the reason to a response that bypassed the cache because of an uncacheable marker. If the response is cacheable, this also
-    /// removes the marker, so that the next response is cached.
+    /// Adds the reason to a response that bypassed the cache because of earlier responses. If the response is cacheable, this also
+    /// ends the bypass, so that the next response is cached.
     func markBypassed(_ response: Response, _ directives: RequestDirectives, key: String) async -> Response {
         if case .failure(let reason) = policy(for: response, to: directives) {
             return response.bypassed(reason)
@@ -33,20 +35,29 @@ extension ResponseCache {
         guard !directives.isHead else { return response }
         if body.contentLength == nil {
             response.body = ResponseBody { writer in
-                let measuring = MeasuringWriter(parent: writer, remainingBytes: bodyBytesMax) { await removeMarker(key) }
+                let measuring = MeasuringWriter(parent: writer, remainingBytes: bodyBytesMax) { await endBypass(key) }
                 try await body.write(measuring)
             }
         } else {
-            await removeMarker(key)
+            await endBypass(key)
         }
         return response
     }
 
-    /// Removes a URL's uncacheable marker. If that fails, the next request for the URL tries again.
-    private func removeMarker(_ key: String) async {
-        // If another request has already removed the marker, a second removal would discard the new page or its running load.
-        guard case .uncacheable? = try? await pages.get(key) else { return }
-        try? await pages.removeUnlessSlow(key)
+    /// Removes a URL's uncacheable marker, or resets the counts of its stale page. If that fails, the next request tries again.
+    private func endBypass(_ key: String) async {
+        switch await pages.getEvenIfExpired(key) {
+        case .uncacheable?:
+            try? await pages.removeUnlessSlow(key)
+        case .page(let page)? where page.unsharedCounts != .zero:
+            _ = try? await pages.getOrLoadWithFallback(key) { (old: ReplacedValue<CachedResponse>?) in
+                guard case .page(let current)? = old?.value else { throw CancellationError() }
+                return Loaded.amendment(.page(current.with(.zero)), ttl: PageLoad.shortestTTL)
+            }
+        case .page?, .varies?, nil:
+            // Another request has ended the bypass. A second removal would discard the new page or its running load.
+            break
+        }
     }
 }
 

@@ -5,7 +5,7 @@ internal import PeerCache
 internal import PeerCacheCore
 
 extension ResponseCache {
-    /// The maximum number of cache lookups per request. A request looks up the URL and its variant, and may have to repeat both.
+    /// The maximum number of cache lookups per request. A request follows lists to its variant, and repeats a lookup after a futile wait.
     private static let lookupsMax = 6
 
     /// Serves a request from the cache, or from the handler on a miss.
@@ -22,7 +22,7 @@ extension ResponseCache {
 
         search: for _ in 0..<Self.lookupsMax {
             var ownResult: Result<Response, any Error>?
-            let decision = await lookUp(key, &lookup, isHead: directives.isHead) { old in
+            let decision = await lookUp(key, &lookup, directives) { old in
                 // Create the `PageLoad` only on a miss, because copying its fields costs more than a cache hit.
                 var load = PageLoad(cache: self, request: request, directives: directives, urlKey: urlKey, variants: variants, old: old)
                 defer { ownResult = load.result }
@@ -30,7 +30,9 @@ extension ResponseCache {
             }
             // If this request has called the handler, it gets that response, whatever was cached.
             if let ownResult {
-                return try ownResult.get().forwarded(directives, reason: pages.lastMiss(key))
+                let fallback = await fallbackResponse(after: ownResult, to: request, directives, urlKey: urlKey)
+                let response = try fallback ?? ownResult.get()
+                return response.forwarded(directives, reason: pages.lastMiss(key))
             }
 
             switch decision {
@@ -41,9 +43,7 @@ extension ResponseCache {
                 key = variantKey
                 variants = found
             case .load:
-                // Start from the URL, because the last response may have changed its list of variants.
-                key = urlKey
-                variants = nil
+                continue search
             case .bypass:
                 return await markBypassed(try await handler(request), directives, key: key)
             case .forward:
@@ -51,28 +51,39 @@ extension ResponseCache {
             }
         }
         try Task.checkCancellation()
-        return try await forward(request, directives, fallback: lookup.fallback, to: handler)
+        return try await forward(request, directives, urlKey: urlKey, to: handler)
     }
 
     /// Reads a key. If the request cannot use its entry, this runs `load` or waits for another request's load.
     private func lookUp(
         _ key: String,
         _ lookup: inout PageLookup,
-        isHead: Bool,
+        _ directives: RequestDirectives,
         load: (ReplacedValue<CachedResponse>?) async throws -> Loaded<CachedResponse>
     ) async -> PageLookup.Decision {
+        var withheld: Page?
         do {
-            if isHead {
+            if directives.isHead {
                 return lookup.decide(try await pages.get(key), now: now)
             }
-            let entry = try await pages.getOrLoadWithFallback(key, replacingIf: { lookup.decide($0, now: now).isLoad }, load: load)
+            let entry = try await pages.getOrLoadWithFallback(key) { found in
+                lookup.decide(found, now: now).isLoad
+            } load: { old in
+                if case .page(let page)? = old?.value, page.matchesScheme(of: directives), !page.isShared(with: directives) {
+                    // This request is unlikely to replace the page, so it abandons the lease to one that can.
+                    withheld = page
+                    throw CancellationError()
+                }
+                return try await load(old)
+            }
             return lookup.decide(entry, now: now)
         } catch let error as PeerCacheError where error.code == .loadTimedOut {
-            if lookup.fallback?.mayStillBeServed(now) != true {
-                await markAsSlow(key)
-            }
+            await markAsSlow(key)
             return .forward
         } catch {
+            if let withheld {
+                return lookup.decide(.page(withheld), now: now)
+            }
             // The cache is unavailable, or the request was cancelled.
             return .forward
         }
@@ -82,7 +93,7 @@ extension ResponseCache {
     private func forward(
         _ request: Request,
         _ directives: RequestDirectives,
-        fallback: Page?,
+        urlKey: String,
         to handler: (Request) async throws -> Response
     ) async throws -> Response {
         let result: Result<Response, any Error>
@@ -91,9 +102,33 @@ extension ResponseCache {
         } catch {
             result = .failure(error)
         }
-        let now = now
-        guard result.isServerFailure, let page = fallback?.staleIfError(now) else { return try result.get() }
-        return page.makeResponseReplacingError(to: request, directives, now: now).forwarded(directives, reason: .expired)
+        guard let fallback = await fallbackResponse(after: result, to: request, directives, urlKey: urlKey) else { return try result.get() }
+        return fallback.forwarded(directives, reason: .expired)
+    }
+
+    /// Returns the cached page if the handler has failed and the page may replace the error. It reads the page again, starting from the
+    /// URL, because the page or its list may have been invalidated while the handler ran.
+    private func fallbackResponse(
+        after result: Result<Response, any Error>,
+        to request: Request,
+        _ directives: RequestDirectives,
+        urlKey: String
+    ) async -> Response? {
+        guard result.isServerFailure, !Task.isCancelled else { return nil }
+        var key = urlKey
+        for _ in 0..<Self.lookupsMax {
+            switch await pages.getEvenIfExpired(key) {
+            case .page(let page)? where page.matchesScheme(of: directives) && page.isShared(with: directives):
+                let now = now
+                return page.staleIfError(now)?.makeResponseReplacingError(to: request, directives, now: now)
+            case .varies(let list)?:
+                guard let variantKey = list.key(urlKey, request, directives) else { return nil }
+                key = variantKey
+            case .page?, .uncacheable?, nil:
+                return nil
+            }
+        }
+        return nil
     }
 }
 

@@ -30,6 +30,7 @@ import Testing
         for path in ["/a", "/b"] {
             try await site.send(path)
             #expect(warningCount == 1)
+            try await site.send(path)
             #expect(try await site.send(path).headers[.cacheStatus] == "PeerCache; fwd=bypass; detail=no_lifetime")
         }
         #expect(warningCount == 1)
@@ -50,9 +51,11 @@ import Testing
         ]
         for (reason, response) in responses {
             let site = try makeSite(serving: response, ttl: .seconds(60))
-            try await site.send("/a", .get, [.cookie: "session=1"])
-            let second = try await site.send("/a", .get, [.cookie: "session=1"])
-            #expect(second.headers[.cacheStatus] == "PeerCache; fwd=bypass; detail=\(reason)")
+            for _ in 0..<2 {
+                try await site.send("/a", .get, [.cookie: "session=1"])
+            }
+            let third = try await site.send("/a", .get, [.cookie: "session=1"])
+            #expect(third.headers[.cacheStatus] == "PeerCache; fwd=bypass; detail=\(reason)")
         }
         #expect(warningCount == 0)
     }

@@ -63,8 +63,6 @@ import Testing
                 return Response(status: .ok, headers: headers, body: .init(byteBuffer: ByteBuffer(string: text)))
             }
             let site = Site(router)
-            // The first request stores the list of variants, and the second one stores the page.
-            try await site.send("/page")
             try await site.send("/page")
             isDown.withLock { $0 = true }
             try await eventually("the product has expired") { try await products.getIfPresent(1) == nil }

@@ -55,7 +55,9 @@ import PeerCacheTestTraits
             #expect(cacheStatus == "Inner; hit, PeerCache; hit; ttl=60" || cacheStatus == "Inner; hit, PeerCache; hit; ttl=59")
             try await caches[0].removeAll()
             #expect(try await sites[0].send("/a").headers[status] == "Inner; hit, PeerCache; fwd=miss; detail=removed")
-            _ = try await sites[0].send("/own")
+            for _ in 0..<2 {
+                try await sites[0].send("/own")
+            }
             #expect(try await sites[0].send("/own").headers[status] == "PeerCache; fwd=bypass; detail=cache_control")
         }
     }
@@ -200,8 +202,7 @@ import PeerCacheTestTraits
 
             let page = try await sites[0].send("/p").body
             let same = try await sites[0].send("/p", host: "SHOP").body
-            #expect(try await sites[0].send("/p").body == same, "the first response identifies the headers that the page varies on")
-            #expect(page != same, "the first response identifies the headers that the page varies on")
+            #expect(page == same)
             try await caches[0].remove("/p", host: "Shop")
             #expect(try await sites[0].send("/p").body != same)
             // A request whose key would be too long bypasses the cache instead of failing.
@@ -253,7 +254,7 @@ import PeerCacheTestTraits
                 #expect(plain.body.hasPrefix("plain"))
                 #expect(!plain.headers.contains(.contentEncoding))
             }
-            #expect(gate.calls == 3)
+            #expect(gate.calls == 2)
         }
     }
 
@@ -328,10 +329,11 @@ import PeerCacheTestTraits
                     false
                 }
             }
-            // One error alone may be an accident.
-            _ = try? await sites[0].send("/broken")
             for path in ["/broken", "/private"] {
-                _ = try? await sites[0].send(path)
+                // One response alone may be an accident.
+                for _ in 0..<2 {
+                    _ = try? await sites[0].send(path)
+                }
                 #expect(try await isKnown(path))
                 let before = gate.calls
                 gate.open(false)

@@ -47,6 +47,31 @@ package final class FencedReader: Sendable {
         return found
     }
 
+    /// Returns the key's stored value, which may have expired, without loading it. The value must not be near-cached.
+    package func readEvenIfExpired(_ key: HashedKey) async -> FoundValue? {
+        let isPending = pendingRemovals.covers(key, of: cache)
+        let fence = fences.invalidationFence(for: key)
+        guard !isPending, let found = await fetchEvenIfExpired(key) else { return nil }
+        return fences.isInvalidated(found, of: key, by: fence) ? nil : found
+    }
+
+    /// Asks the replicas only if the owner does not answer, because they may not have received a removal yet.
+    private func fetchEvenIfExpired(_ key: HashedKey) async -> FoundValue? {
+        guard let owner = cluster.routing.owner(key.hash) else { return nil }
+        if owner == cluster.me {
+            return keyLoader.valueEvenIfExpired(key)
+        }
+        let request = cache.message(.getFromReplica(allowsExpired: true), key: key.bytes)
+        switch await cluster.call(owner, request, timeout: cluster.defaultTimeout, waiting: .unlessSick) {
+        case .value(let found, _, _):
+            return found
+        case .unanswered:
+            return await consistency.readExpiredValue(key)
+        default:
+            return nil
+        }
+    }
+
     /// Reads a key. If the key has to be loaded, all of its readers share one load.
     func sharedOutcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: cache) {

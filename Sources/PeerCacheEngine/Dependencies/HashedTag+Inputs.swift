@@ -7,6 +7,9 @@ extension HashedTag {
     /// Marks a value that has an input with a TTL. This tag is never removed.
     static let expiringInput = HashedTag(rawValue: .max - 2)
 
+    /// Marks a load's result as an ``Amendment``. This tag is never removed.
+    static let amendment = HashedTag(rawValue: .max - 3)
+
     /// An arbitrary constant that distinguishes a cache's tag from the tag with the empty name.
     private static let cacheTagMask: UInt64 = 0x9E37_79B9_7F4A_7C15
 

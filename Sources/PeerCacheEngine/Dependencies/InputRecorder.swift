@@ -87,9 +87,9 @@ package final class InputRecorder: Sendable {
         }
     }
 
-    /// Discards the recorded reads, and makes the value depend on every entry of its input caches.
-    package func replaceWithUnknownInputs() {
-        state.withLock { $0 = State(tags: [.anyInput]) }
+    /// Lets the value outlive its inputs. It is still removed if one of them is invalidated.
+    package func keepOnlyTags() {
+        state.withLock { $0 = State(tags: $0.tags) }
     }
 
     /// Discards the recorded reads, because the value does not depend on them.

@@ -212,6 +212,11 @@ package final class KeyLoader: Sendable {
         return timeLeft == .zero || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
     }
 
+    /// Returns the stored value of a key that this peer owns, without counting a hit.
+    func valueEvenIfExpired(_ key: HashedKey) -> FoundValue? {
+        mayLoadAsOwner(key) ? entries.storedValue(key, orExpired: true) : nil
+    }
+
     /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
     func staleValue(_ key: HashedKey, known: Stamp) -> FoundValue? {
         guard case .value(let found) = resolver.cachedFallback(key, known: known) else { return nil }

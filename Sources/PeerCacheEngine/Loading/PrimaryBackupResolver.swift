@@ -69,11 +69,27 @@ final class PrimaryBackupResolver: MissResolver {
             return .value(found)
         }
 
+        var oldStamp = Stamp.zero
+        var isAmended = false
         let result = await sourceLoader.loadFromSource(key, lease: lease.stamp) {
-            isLocalReplicaUsable(key.hash) ? entries.storedValue(key, orExpired: true) : nil
+            let old = isLocalReplicaUsable(key.hash) ? entries.storedValue(key, orExpired: true) : nil
+            oldStamp = old?.stamp ?? .zero
+            return old
         } fill: { content in
+            let log = store.tagLog
+            if let amendment = Amendment(content, of: oldStamp, lease: lease.stamp, discardedClock: log.discardedClock(in: cache.index)) {
+                isAmended = true
+                guard key.withView(entries.storedInfo)?.stamp == oldStamp else { return false }
+                let backdated = LoadToken(stamp: amendment.stamp, placement: lease.placement)
+                return fill(amendment.content, to: key, backdated, writesBehind: false)
+            }
             let isAlreadyAbsentFromTier = tierResult.isMiss && content.isRemoval
             return fill(content, to: key, lease, writesBehind: !isAlreadyAbsentFromTier)
+        }
+        if isAmended {
+            // The load's result has the lease's stamp, which must not reach a near cache.
+            guard let stored = entries.storedValue(key, orExpired: true) else { return .absent(ttl: .zero) }
+            return .value(stored)
         }
         if let result {
             // If the result was not stored, near caches may still have an older value that this peer has dropped or evicted.

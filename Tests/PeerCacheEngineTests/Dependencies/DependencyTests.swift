@@ -448,22 +448,6 @@ import PeerCacheTestTraits
         }
     }
 
-    /// `ResponseCache` stores a stale page in this way, so that a failing handler is not called for every request.
-    @Test func fallbackThatDependsOnAllInputsIsStoredAfterAFailedRead() async throws {
-        try await withTestCluster(1) { cluster in
-            let products = Shop.products(cluster.peers[0], rows)
-            let lists = cluster.peers[0].cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
-            _ = try await lists.getOrLoad(1) {
-                _ = try? await products.getOrLoad(1) { throw Outage() }
-                lists.dependOnAllInputs()
-                return "stale"
-            }
-            #expect(try await lists.getIfPresent(1) == "stale")
-            await products.invalidate(2)
-            #expect(try await lists.getIfPresent(1) == nil)
-        }
-    }
-
     @Test func valueWithMoreInputsThanTagsDependsOnEveryKey() async throws {
         try await withShops { cluster, shops in
             let lists = try await lists(cluster, shops)

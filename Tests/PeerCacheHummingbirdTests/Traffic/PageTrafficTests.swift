@@ -135,15 +135,26 @@ import Testing
         }
     }
 
-    @Test(arguments: [Visit(quirk: .setsCookie), Visit(scheme: "http")]) func keptPageIsRemovedWithAnInput(odd: Visit) async throws {
-        try await withTestCluster(1) { cluster in
-            let products = cluster.peers[0].cache("products", key: Int.self, value: Int.self) { $0 }
-            let site = SimulatedSite(SimulatedRoute(), caches: [ResponseCache(cluster.peers[0], options: options, dependsOn: [products])])
+    @Test(arguments: [Visit(), .member]) func oneOddResponseStartsNoBypassWithoutAPage(visit: Visit) async throws {
+        try await SimulatedSite.run(SimulatedRoute(cacheControl: "public, max-age=3"), options: options, instances: 2) { site in
+            for quirk in Visit.Quirk.allCases {
+                try await site.caches[0].removeAll()
+                try await site.send([visit.with(quirk)])
+                let runs = try await site.send(visit.times(6)).runCount
+                #expect(runs == 1, "\(quirk)")
+            }
+        }
+    }
+
+    @Test(arguments: [nil, "max-age=3"]) func membersDoNotDelayTheRefreshOfAGuestPage(cacheControl: String?) async throws {
+        try await SimulatedSite.run(SimulatedRoute(cacheControl: cacheControl, isPersonalized: true), options: options) { site in
             try await site.send([Visit()])
             try await ClusterClock.sleep(for: untilExpired)
-            try await site.send([odd])
-            await products.invalidate(1)
-            #expect(try await site.send([Visit(quirk: .throwsError)]).failureCount == 1)
+            try await site.send([.member])
+            try await site.send([.member])
+            let outcomes = try await site.send(Visit.member.times(3) + [Visit(startsAfter: .milliseconds(100))])
+            #expect(outcomes.runCount == 4)
+            #expect(outcomes.longestWait <= site.route.delay + SimulatedSite.slack)
         }
     }
 

@@ -58,9 +58,9 @@ private struct Twins {
 
     /// Caches the page, lets it age or invalidates it, and checks that one odd visit does not harm the crowd that follows.
     mutating func sendCrowdAfterOddVisit() async throws {
-        // The first visit may only end a bypass, and the second may only find out that the page has variants.
+        // The first visit may only end a bypass.
         var page: HandlerRun?
-        for _ in 0..<3 {
+        for _ in 0..<2 {
             page = try await send([.reload])[0].source
         }
         if random.below(4) == 0 {
@@ -71,16 +71,18 @@ private struct Twins {
         try await ClusterClock.sleep(for: .milliseconds(random.pick([10, 1_100])))
 
         let outage: Visit.Quirk? = random.below(3) == 0 ? .throwsError : nil
-        let odd = random.pick(Visit.oddRequests + Visit.oddResponses + [.reload, .member])
+        // On a page that is the same for everyone, the crowd may have a cookie that the handler ignores.
+        let ignoresCookies = route.cacheControl != nil && !route.isPersonalized
+        let visitor = ignoresCookies ? random.pick([Visit(), .member]) : Visit()
+        let odd = random.pick(Visit.oddRequests + Visit.oddResponses + Visit.Quirk.allCases.map(Visit.member.with) + [.reload, .member])
         try await send([odd.with(outage ?? odd.quirk)])
-        let crowd = try await send(Visit(quirk: outage).times(12))
+        let crowd = try await send(visitor.with(outage).times(12))
 
         if !isCacheable {
             check(crowd.longestWait <= route.delay + SimulatedSite.slack, "private pages were not served in parallel", odd)
         } else if outage == nil {
-            let runsMax = route.variesByLanguage ? 2 : 1
-            check(crowd.runCount <= runsMax, "the crowd caused \(crowd.runCount) runs", odd)
-            check(crowd.longestWait <= route.delay * runsMax + SimulatedSite.slack, "the crowd waited \(crowd.longestWait)", odd)
+            check(crowd.runCount <= 1, "the crowd caused \(crowd.runCount) runs", odd)
+            check(crowd.longestWait <= route.delay + SimulatedSite.slack, "the crowd waited \(crowd.longestWait)", odd)
         } else if let page, (ClusterClock.monotonicNow - page.startedAt).duration + SimulatedSite.slack < ageMax {
             check(crowd.failureCount == 0, "the page was lost in an outage", odd)
         }
@@ -92,13 +94,16 @@ private struct Twins {
         let outcomes = try await cached.send(visits)
         let twins = try await twinOutcomes
         let cancelledTime = visits.compactMap(\.cancelledAfter).reduce(Duration.zero, +)
+        let handled = zip(visits, outcomes).filter { $0.1.runCount > 0 }
 
         for (index, visit) in visits.enumerated() where visit.cancelledAfter == nil {
             let outcome = outcomes[index]
             let twin = twins[index]
             check(outcome.runCount <= twin.runCount, "the handler ran twice", visit)
-            // A visit may wait for two responses that it cannot use, and for the one that shows that the page has variants.
-            let waitMax = twin.duration * (route.variesByLanguage ? 4 : 3) + cancelledTime
+            // Only a concurrent response that the visit cannot use excuses a wait.
+            let unusableCount = handled.count { $0.1.overlaps(outcome) && mayDelay(visit, behind: $0.0) }
+            let futileWaits = min(unusableCount, route.variesByLanguage ? 3 : 2)
+            let waitMax = twin.duration * (1 + futileWaits) + cancelledTime
             check(outcome.duration <= waitMax + SimulatedSite.slack, "waited \(outcome.duration)", visit)
             if outcome.isShared, let source = outcome.source {
                 checkShared(outcome, from: source, visit)
@@ -138,6 +143,14 @@ private struct Twins {
         let arrival = outcome.startedAt - TimeSpan(SimulatedSite.slack)
         check(source.version >= cached.version(of: visit.path, at: arrival), "got an invalidated page", visit)
         check((arrival - source.startedAt).duration <= max(ageMax, route.delay), "got an expired page", visit)
+    }
+
+    /// Whether `visit` may wait for the response to `other`, and then be unable to use it.
+    private func mayDelay(_ visit: Visit, behind other: Visit) -> Bool {
+        guard other.method == .get, other.path == visit.path else { return false }
+        let isPersonal = route.isPersonalized && other.user != nil
+        let isShareable = isCacheable && other.quirk == nil && !isPersonal && mayReceiveSharedPage(other)
+        return !isShareable || !mayReceiveSharedPage(visit) || route.content(for: other) != route.content(for: visit)
     }
 
     private func mayReceiveSharedPage(_ visit: Visit) -> Bool {

@@ -17,6 +17,8 @@ struct SimulatedRoute: Sendable {
     var variesByLanguage = false
     var isStreamed = false
     var paddingBytes = 0
+    /// Reads the caches that the page depends on.
+    var readInputs: (@Sendable (Visit) async throws -> Void)?
 
     /// The body that a visitor must receive, unless the handler has a quirk.
     func content(for visit: Visit) -> String {
@@ -44,6 +46,8 @@ struct SimulatedRoute: Sendable {
             throw HTTPError(.tooManyRequests)
         case .serverError:
             return Response(status: .internalServerError)
+        case .degraded:
+            headers[.cacheControl] = "no-store"
         case .setsCookie:
             headers[.setCookie] = "session=\(run.visitNumber)"
         case nil where request.headers[.ifNoneMatch] == headers[.eTag]:

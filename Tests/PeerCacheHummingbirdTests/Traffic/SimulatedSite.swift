@@ -125,6 +125,7 @@ final class SimulatedSite: Sendable {
             throw SimulatedRoute.DatabaseError()
         }
 
+        try await route.readInputs?(visit)
         var response = try route.response(to: request, in: run)
         response.headers[Self.visitHeader] = "\(number)"
         if visit.method == .post, response.status == .ok {

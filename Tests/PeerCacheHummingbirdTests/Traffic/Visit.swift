@@ -13,6 +13,7 @@ struct Visit: Sendable {
         case serverError
         case tooManyRequests
         case brokenBody
+        case degraded
         case setsCookie
         case oversized
         case trailers
@@ -102,6 +103,12 @@ struct VisitOutcome: Sendable {
 
     var isSuccess: Bool { response?.status == .ok || response?.status == .notModified }
     var isShared: Bool { source.map { $0.visitNumber != visitNumber } ?? false }
+
+    /// Whether `other` is a different visit that was in progress at the same time.
+    func overlaps(_ other: VisitOutcome) -> Bool {
+        let offset = (other.startedAt - startedAt).duration
+        return other.visitNumber != visitNumber && offset <= duration && offset + other.duration >= .zero
+    }
 }
 
 extension Collection<VisitOutcome> {
