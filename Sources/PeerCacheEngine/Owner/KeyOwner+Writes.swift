@@ -214,6 +214,7 @@ extension KeyOwner {
         let holdsKeyLock = updateQueue.isLocked(key.bytes, by: lockToken)
         var decision = makeDecision(for: write, holdsKeyLock: holdsKeyLock)
         guard replicator.admitRequest(for: key.hash, cluster.routing) else {
+            replicator.recordRefusedWrite(of: key.hash)
             return Stored(step: .refuse)
         }
 

@@ -51,8 +51,7 @@ package final class Replicator: Sendable {
     package let lease: LeaseKeeper
     package let coherence: NearCoherence
     let invalidationLog: InvalidationLog
-    /// The time until which the replicas of the owner that failed last may serve reads.
-    let failoverReadsEnd = Lock(MonotonicTime.distantPast)
+    let failoverReads = Lock(FailoverReads())
 
     init(
         cluster: Cluster,

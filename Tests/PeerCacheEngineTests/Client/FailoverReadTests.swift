@@ -62,10 +62,12 @@ import Testing
         }
     }
 
-    @Test func callerSeesItsQueuedInvalidation() async throws {
+    @Test(arguments: 0...1) func everyPeerSeesAQueuedInvalidation(caller: Int) async throws {
         try await duringFailover { caches, key in
-            await caches[0].invalidate(key)
-            try await caches[0].expect(key, "loaded")
+            await caches[caller].invalidate(key)
+            for cache in caches {
+                try await cache.expect(key, "loaded")
+            }
         }
     }
 
