@@ -1,4 +1,5 @@
 import ShopAPI
+import Synchronization
 
 /// Helpers for checks that fill the cache and later count the products that had to be loaded from the database again.
 enum CachedProducts {
@@ -7,8 +8,14 @@ enum CachedProducts {
     private static let fillAttemptsMax = 10
 
     /// Loads every product into the cache, waits for it to be replicated, and returns its entry.
+    /// - Parameter tolerance: The fraction of the products that may need a second read without missing a speed target.
     @discardableResult
-    static func fill(_ ids: ClosedRange<Int>, environment: CheckEnvironment, shops: [ShopProcess]) async throws -> [Int: ShopExplanation] {
+    static func fill(
+        _ ids: ClosedRange<Int>,
+        tolerance: Double = 0,
+        environment: CheckEnvironment,
+        shops: [ShopProcess]
+    ) async throws -> [Int: ShopExplanation] {
         var entries: [Int: ShopExplanation] = [:]
         var missing = Array(ids)
         // One read may not be enough, because an instance that finds the owner slow loads the product without storing it.
@@ -22,6 +29,9 @@ enum CachedProducts {
             missing.removeAll { entries[$0]?.isHeld == true }
             if missing.isEmpty {
                 return entries
+            }
+            if Double(missing.count) > tolerance * Double(ids.count) {
+                environment.hasRefilled.store(true, ordering: .relaxed)
             }
         }
         throw CheckSetupError(description: "\(missing.count) products were not cached after \(fillAttemptsMax) reads")

@@ -17,7 +17,7 @@ struct CheckAudit: Check {
         }
 
         let earlierReports = try await Self.reportCount(of: clients)
-        try await CachedPages.fill(id, through: first)
+        try await CachedPages.fill(id, through: first, environment: environment)
         try await first.addStarInDatabase(id)
         let start = ContinuousClock.now
         let wasStale = try await first.page(id).html.contains("0 stars")

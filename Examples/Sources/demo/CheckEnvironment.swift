@@ -9,6 +9,8 @@ final class CheckEnvironment: Sendable {
     let shops: Shops
     let screen: Screen
     let throttle: Throttle
+    /// Whether the running check has needed extra reads to fill the cache, which counts as a missed speed target.
+    let hasRefilled = Atomic(false)
     private let freeProducts: Mutex<ClosedRange<Int>>
 
     init(shops: Shops, screen: Screen, throttle: Throttle, freeProducts: ClosedRange<Int>) {

@@ -37,7 +37,7 @@ struct CheckKill: Check {
         let survivors = shops.filter { $0 !== victim }
         let ids = try environment.takeProducts(Self.products)
         let writes = WriteLoad(Array(try environment.takeProducts(Self.savedProducts)), callers: environment.throttle.reduced(Self.writers))
-        let entries = try await CachedProducts.fill(ids, environment: environment, shops: shops)
+        let entries = try await CachedProducts.fill(ids, tolerance: Self.reloadedFractionMax, environment: environment, shops: shops)
         let owned = try entries.owned(by: victim)
         let queriesBefore = try await environment.queries(ids, by: survivors)
         let failures = FailureWatch(survivors)

@@ -17,7 +17,7 @@ struct CheckPages: Check {
             let ids = try environment.takeProducts(Self.pagesPerProduct + 1)
             let affectedPages = ids.dropLast()
             let unrelatedPage = ids.upperBound
-            try await Self.cachePages(ids, on: clients)
+            try await Self.cachePages(ids, on: clients, environment: environment)
 
             // Rename the last product of the affected pages, which all of them show.
             let writer = clients[update % clients.count]
@@ -57,10 +57,10 @@ struct CheckPages: Check {
         )
     }
 
-    private static func cachePages(_ ids: ClosedRange<Int>, on clients: [ShopClient]) async throws {
+    private static func cachePages(_ ids: ClosedRange<Int>, on clients: [ShopClient], environment: CheckEnvironment) async throws {
         for id in ids {
             for client in clients {
-                try await CachedPages.fill(id, through: client)
+                try await CachedPages.fill(id, through: client, environment: environment)
             }
         }
     }

@@ -44,7 +44,10 @@ struct CheckSingleFlight: Check {
         let expectedQueries = Self.rounds...(Self.rounds + localLoads)
         return CheckOutcome(
             passed: succeeded == requests && expectedQueries.contains(totalQueries),
-            speedTarget: SpeedTarget(name: "one query per product", isMet: maxQueries == 1),
+            speedTarget: SpeedTarget(
+                name: "one query per product, within the usual timeout",
+                isMet: maxQueries == 1 && slowestRound < HTTPConnection.defaultTimeout
+            ),
             detail: """
                 \(Self.rounds) products, \(Self.callers) concurrent requests each across \(shops.count) instances: \
                 \(succeeded) of \(requests) succeeded, \(totalQueries) database queries, at most \(maxQueries) per product, \

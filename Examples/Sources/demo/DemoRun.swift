@@ -1,4 +1,5 @@
 import Foundation
+import Synchronization
 
 /// One run of the demo. It starts the shops, the traffic and the live table, and then runs the checks in sequence.
 struct DemoRun: Sendable {
@@ -126,7 +127,11 @@ struct DemoRun: Sendable {
         let start = CPUSample(shops: shops.all)
         defer { environment.throttle.update(otherProgramsShare: otherProgramsShare(since: start)) }
         do {
-            let outcome = try await check.run(environment)
+            environment.hasRefilled.store(false, ordering: .relaxed)
+            var outcome = try await check.run(environment)
+            if environment.hasRefilled.load(ordering: .relaxed) {
+                outcome.speedTarget = SpeedTarget(name: "a read fills the cache", isMet: false)
+            }
             let share = otherProgramsShare(since: start)
             return CheckResult(of: check, outcome: outcome, otherProgramsShare: share, enforcesSpeed: enforcesSpeed)
         } catch {
