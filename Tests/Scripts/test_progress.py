@@ -71,7 +71,7 @@ class ProgressTests(unittest.TestCase):
             with self.subTest(failure):
                 output = self.condense([*MESSAGES, failure, "explanation", CLOSING_LINE], status=1)
                 start = output.index(failure)
-                self.assertEqual(output[start : start + 3], [failure, "explanation", CLOSING_LINE])
+                self.assertEqual(output[start - 1 : -1], [MESSAGES[-1], failure, "explanation", CLOSING_LINE])
 
     def test_unrecognised_failure_prints_every_message_and_keeps_the_log(self):
         output = self.condense(ROUTINE + MESSAGES, status=124)
