@@ -11,6 +11,9 @@ extension Loaded {
 
 /// Lets a response cache fall back on old values without bringing invalidated ones back.
 extension Cache {
+    /// Whether a value can expire early because it was loaded within `sourceLag` after a change.
+    package var hasLaggingSource: Bool { untyped.descriptor.hasLaggingSource }
+
     /// Returns a key's stored value, even if it has expired. This neither waits for a load nor counts as a read.
     package func getEvenIfExpired(_ key: Key) async -> Value? {
         let hashed = untyped.descriptor.key(key.keyBytes)

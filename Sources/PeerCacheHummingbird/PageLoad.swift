@@ -93,7 +93,8 @@ struct PageLoad {
         result = .success(page.makeResponse(to: request, directives, now: nil))
 
         let names = headerNames(adding: response.headers.vary)
-        if case .varies(let list)? = old?.value, Set(list.headerNames) == Set(names) {
+        // If `sourceLag` has ended the list, its variants may show outdated data, and must end with it.
+        if case .varies(let list)? = old?.value, Set(list.headerNames) == Set(names), !cache.pages.hasLaggingSource {
             // A new ID would make the variants unreachable. Each of them is refreshed under its own lease.
             return .amendment(.varies(list), ttl: ResponseCache.markerTTL)
         }

@@ -118,5 +118,19 @@ import Testing
             #expect(try await site.send(german.with(.throwsError).times(3)).failureCount == 0)
         }
     }
+
+    @Test func variantsFromALaggingDatabaseEndWithTheLag() async throws {
+        let options = CacheOptions(ttl: .seconds(60), staleFor: .seconds(600), sourceLag: .seconds(3))
+        try await SimulatedSite.run(SimulatedRoute(variesByLanguage: true), options: options) { site in
+            let german = Visit(headers: [.acceptLanguage: "de"])
+            await site.caches[0].invalidate("/page", host: "shop")
+            try await site.send([Visit(), german])
+            #expect(try await site.send([german]).runCount == 0)
+
+            try await ClusterClock.sleep(for: untilExpired)
+            #expect(try await site.send([Visit()]).runCount == 1)
+            #expect(try await site.send([german]).runCount == 1)
+        }
+    }
 }
 #endif
