@@ -107,9 +107,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         let token = untyped.nearCache.nearToken(key.hash)
         let ttl = untyped.entries.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await untyped.client.set(encoded, ttl: ttl, tags: tags, under: key) }
-        // With source versions, the owner may have shortened the TTL, so the next read fetches the value.
-        guard written.isCacheable, !untyped.descriptor.types.isVersioned, let token else { return }
-        let remaining = untyped.cluster.timeLeft(of: ttl, since: written.stamp)
+        guard written.isCacheable, let token else { return }
+        let remaining = untyped.cluster.timeLeft(of: untyped.entries.assuredTTL(ofWriteWith: ttl), since: written.stamp)
         let stored = FoundValue(bytes: encoded.compacted(), stamp: written.stamp, ttl: remaining, source: .own, tags: tags)
         insertIntoNearCache(stored, key, token: token, isWrite: true) { decode(stored.bytes) }
     }

@@ -31,6 +31,13 @@ package final class CacheEntries: Sendable {
         return cache.jitter.shorten(cacheTTL, hash: hash, clock: clock.reading())
     }
 
+    /// Returns how long a writer may near-cache its value. The owner shortens the TTL if it knows a higher source version.
+    package func assuredTTL(ofWriteWith ttl: Duration?) -> Duration? {
+        guard knownVersions != nil else { return ttl }
+        let shortest = KnownVersions.shortestLifetime.duration
+        return min(ttl ?? shortest, shortest)
+    }
+
     /// Returns `now` plus the stale window. The store keeps a value until its stale window ends, so a lookup with this later time finds
     /// only fresh values.
     func freshnessCutoff(at now: Tick) -> Tick {

@@ -11,7 +11,7 @@ final class KnownVersions: Sendable {
 
     /// The most records that fit in 768 KiB.
     private static let generationCountMax = 24_576
-    private static let shortestLifetime = TimeSpan.seconds(1)
+    static let shortestLifetime = TimeSpan.seconds(1)
     /// A lag becomes less likely as the higher version gets older, so a lower version is kept for this fraction of that age.
     private static let ageDivisor = 4
 
