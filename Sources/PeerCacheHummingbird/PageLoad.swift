@@ -160,16 +160,10 @@ struct PageLoad {
         }
 
         // If even anonymous requests share nothing, the others need not wait to find that out again.
-        var ttl = Self.partialMarkerTTL
         if counts.bypasses(.anonymous) {
-            counts = .bypassingAll
-            ttl = ResponseCache.markerTTL
+            return Loaded(.uncacheable(.bypassingAll), ttl: ResponseCache.markerTTL)
         }
-        // An outage ends and a missing row appears, so a later crowd must share a load again. A TTL counts from the start of the load.
-        if reason == .status {
-            ttl = cache.options.loadTimeout + Self.pauseAfterError
-        }
-        return Loaded(.uncacheable(counts), ttl: ttl)
+        return Loaded(.uncacheable(counts), ttl: Self.partialMarkerTTL)
     }
 
     // MARK: Variants

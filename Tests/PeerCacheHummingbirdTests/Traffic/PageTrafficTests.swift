@@ -77,14 +77,6 @@ import Testing
         }
     }
 
-    @Test func crowdSharesOneRunAfterAnOutage() async throws {
-        try await SimulatedSite.run(options: .init(ttl: .seconds(60)), instances: 1) { site in
-            try await site.send(Visit(quirk: .throwsError).times(3))
-            try await ClusterClock.sleep(for: .seconds(13))
-            #expect(try await site.send(Visit().times(6)).runCount == 1)
-        }
-    }
-
     @Test func ignoresReloadsServesTheCachedPage() async throws {
         try await withTestCluster(1) { cluster in
             let site = SimulatedSite(SimulatedRoute(), caches: [ResponseCache(cluster.peers[0], options: options, ignoresReloads: true)])
