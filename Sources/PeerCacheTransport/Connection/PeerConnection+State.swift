@@ -51,6 +51,10 @@ extension PeerConnection {
         var watchedUntil = MonotonicTime.distantPast
         /// When the last request was sent whose caller has a fallback.
         var lastFallbackCallAt = MonotonicTime.distantPast
+        /// The number of deferrable one-way messages since the last sweep.
+        var deferrablePostCount = 0
+        /// When the last sweep ran that found enough of them to be worth batching.
+        var lastPostBurstAt = MonotonicTime.distantPast
         /// When the event loop last checked for timeouts.
         var lastSweptAt = ClusterClock.monotonicNow
 

@@ -36,6 +36,14 @@ extension PeerConnection {
         return isBusy ? Self.busySweepInterval : Self.idleSweepInterval
     }
 
+    private func updateSweepPace(_ state: inout State, now: MonotonicTime) {
+        if state.deferrablePostCount >= WriteTiming.burstCountMin {
+            state.lastPostBurstAt = now
+        }
+        state.deferrablePostCount = 0
+        state.isBusy = now - max(state.lastFallbackCallAt, state.lastPostBurstAt) < Self.busyPeriod
+    }
+
     /// Updates the peer's health, fails the requests that stop waiting, and closes the connection if it is making no progress.
     /// - Parameter lateness: How long this sweep is overdue.
     func sweep(now: MonotonicTime, lateness: TimeSpan = .zero) {
@@ -47,7 +55,7 @@ extension PeerConnection {
         var needsFlush = false
         state.withLock { state in
             state.lastSweptAt = now
-            state.isBusy = now - state.lastFallbackCallAt < Self.busyPeriod
+            updateSweepPace(&state, now: now)
             state.detector.check(now: now, lateness: lateness, own: ownDelays)
             expiredCalls = cancelExpiredCalls(&state, now: now)
             isStuck = hasExceededWriteTimeout(state, now: now)

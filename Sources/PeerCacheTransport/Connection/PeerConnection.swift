@@ -79,6 +79,9 @@ package final class PeerConnection: Sendable {
                 state.enqueue(large, id: id, isResponse: false)
             }
             encode(id, &state.frames)
+            if timing == .deferrable {
+                state.deferrablePostCount += 1
+            }
             needsFlush = state.beginFlush(large == nil ? timing : .immediate)
             return true
         }

@@ -9,6 +9,8 @@ package enum WriteTiming: Sendable {
 
     /// A request with a shorter timeout is never deferred, because it might time out while it waits.
     static let deferrableTimeoutMin = TimeSpan.milliseconds(500)
+    /// This many deferrable one-way messages between two sweeps cost more than frequent sweeps do, so the connection begins to defer them.
+    static let burstCountMin = 8
     /// More bytes are not deferred, because they would delay the request that takes them along.
     static let deferredBytesMax = 8 * 1024
 }

@@ -54,6 +54,26 @@ import Testing
         }
     }
 
+    @Test(arguments: [1, WriteTiming.burstCountMin])
+    func onlyBurstOfPostsMakesIdleConnectionDefer(count: Int) async throws {
+        try await withCluster(of: 2) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self).untyped.descriptor
+            try await ClusterClock.sleep(for: .seconds(3))
+            let connection = try #require(peers[0].cluster.directory.all().first)
+
+            for _ in 0..<count {
+                connection.post(cache.message(.reportReads), timing: .deferrable)
+            }
+            try await ClusterClock.sleep(for: .milliseconds(200))
+            let defersAfterPosts = connection.state.withLock { $0.isBusy }
+            #expect(defersAfterPosts == (count > 1))
+
+            try await ClusterClock.sleep(for: .seconds(2))
+            let defersLater = connection.state.withLock { $0.isBusy }
+            #expect(!defersLater)
+        }
+    }
+
     private func roundTrip(on connection: PeerConnection, _ traffic: Traffic) async -> TimeSpan {
         let timeout = TimeSpan.milliseconds(traffic == .shortTimeout ? 10 : 1_000)
         let message = Message(.readClock, body: Array(repeating: 0, count: traffic == .largeBody ? 9_000 : 0))
