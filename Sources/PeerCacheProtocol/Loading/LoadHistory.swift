@@ -83,8 +83,8 @@ package struct LoadHistory: Sendable {
 
     /// Lets the usual duration rise only gradually. A load that reads another cache can itself be delayed by a stuck instance, and a few
     /// such loads must not lengthen the next wait.
-    private static func sampleMax(usually duration: Duration) -> Duration {
-        max(stuckAfterMin / stuckFactor, duration + duration / 2)
+    private static func sampleMax(usually duration: TimeSpan) -> TimeSpan {
+        max(TimeSpan(stuckAfterMin) / stuckFactor, duration + duration / 2)
     }
 
     /// Returns how long an instance waits for another's load. That is at most half of the timeout, if its own load then still fits.
@@ -129,9 +129,11 @@ package struct LoadHistory: Sendable {
         update(site) { record in
             record.lastEndAt = now
             if ending == .succeeded {
-                let usual = record.usualDuration ?? duration
-                let sample = min(duration, Self.sampleMax(usually: usual))
-                record.usualDuration = usual + (sample - usual) / Self.smoothingDivisor
+                // Dividing a `Duration` is slow, because it has 128 bits.
+                let usual = TimeSpan(record.usualDuration ?? duration)
+                let sample = min(TimeSpan(duration), Self.sampleMax(usually: usual))
+                let smoothed = usual + (sample - usual) / Self.smoothingDivisor
+                record.usualDuration = smoothed.duration
             }
             guard ending == .failed || isSlow else {
                 record.streak = nil
