@@ -32,9 +32,14 @@ package final class ClusterHealth: Sendable {
         return ClusterClock.monotonicNow - since >= CallerOperation.fallbackDelay ? .disconnected : .healthy
     }
 
-    /// Returns whether a call should take its fallback now, instead of sending a request to the peer.
+    /// Returns the policy that a call follows now. A peer that is cut off waits for no slow member, even if the call has no fallback.
+    package func effective(_ policy: WaitPolicy) -> WaitPolicy {
+        isCutOff ? .unlessSlow() : policy
+    }
+
+    /// Returns whether a call should take its fallback or fail now, instead of waiting for the peer.
     package func shouldAvoid(_ peer: PeerID, under policy: WaitPolicy) -> Bool {
-        policy.hasFallback && !self[peer].isAnswering
+        effective(policy).hasFallback && !self[peer].isAnswering
     }
 
     /// The present members that are sick, or were until a moment ago.

@@ -136,7 +136,7 @@ package struct LockedKeys: Sendable {
             while !rest.isEmpty {
                 try Task.checkCancellation()
                 guard ClusterClock.monotonicNow < lock.deadline else { throw lockError }
-                if cluster.health.isCutOff, !cluster.health[owner].isAnswering {
+                if cluster.health.shouldAvoid(owner, under: .unlessUnresponsive()) {
                     throw lockError
                 }
                 let batch = KeyBatch(prefixOf: rest)

@@ -103,6 +103,8 @@ import Testing
             try await cluster.pause(cluster.peers[1])
             try await cluster.pause(cluster.peers[2])
             try await PeerCacheTestSupport.eventually("the peer is cut off") { peer.cluster.health.isCutOff }
+            #expect(peer.cluster.health.effective(.untilTimeout) == .unlessSlow())
+            #expect(!peer.cluster.health.shouldAvoid(peer.cluster.me, under: .untilTimeout))
 
             let deadline = ClusterClock.monotonicNow + .seconds(2)
             let calls: [() async throws -> Void] = [
