@@ -176,16 +176,6 @@ package final class Cluster: Sendable {
         }
     }
 
-    /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead within
-    /// this time. If the owner is still a member afterwards, it is probably alive. It may then be accepting writes that the replica misses.
-    package static let disconnectedReadWindow = TimeSpan.seconds(5)
-
-    /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.
-    package func isRecentlyConnected(_ other: PeerID) -> Bool {
-        guard !isObserver, let since = directory.disconnectedSince(other) else { return true }
-        return ClusterClock.monotonicNow - since < Self.disconnectedReadWindow
-    }
-
     /// Returns whether requests can be sent to the peer. A killed peer's connection stays in the directory briefly, but rejects calls.
     func isConnected(to other: PeerID) -> Bool {
         directory.connection(to: other)?.acceptsRequests ?? false

@@ -29,7 +29,7 @@ package final class ClusterHealth: Sendable {
         // An observer connects on demand, so a missing connection says nothing until a call needs it.
         let since = isObserver ? dials.withLock { $0.start(of: peer) } : directory.disconnectedSince(peer)
         guard peer != table.routing.me, let since else { return .healthy }
-        return ClusterClock.monotonicNow - since >= CallerOperation.fallbackDelay ? .disconnected : .healthy
+        return .withoutConnection(for: ClusterClock.monotonicNow - since, isObserver: isObserver)
     }
 
     /// Returns the policy that a call follows now. A peer that is cut off waits for no slow member, even if the call has no fallback.

@@ -57,7 +57,7 @@ package final class PrimaryBackupCache: Consistency {
                 if let found = try await readFromReplicas(key, routing, intent: intent, unresponsive: unresponsive, deadline: deadline) {
                     return .done(.found(found))
                 }
-                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
+                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.health[unresponsive] != .longDisconnected))
             case .load, .wait, .fail:
                 if cluster.isObserver, !canLoad, routing.placement.isEmpty {
                     throw router.noOwnerError
@@ -201,7 +201,7 @@ package final class PrimaryBackupCache: Consistency {
                 if let found = try await readFromReplicas(key, routing, intent: intent, unresponsive: unresponsive, deadline: deadline) {
                     return .done(found)
                 }
-                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
+                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.health[unresponsive] != .longDisconnected))
             case .load, .wait, .fail:
                 if cluster.tasks.isStopped {
                     throw EngineError(.shuttingDown, "The peer has stopped.")
@@ -345,12 +345,11 @@ package final class PrimaryBackupCache: Consistency {
 
     private func localReplicaValue(_ key: HashedKey, owner: PeerID?, orExpired: Bool) -> FoundValue? {
         // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
-        var isCurrent = true
-        if let owner, owner != cluster.me {
-            isCurrent = cluster.isRecentlyConnected(owner)
+        if let owner, cluster.health[owner] == .longDisconnected {
+            return nil
         }
         let isPromoted = !orExpired && replicator.servesHitsAsPromotedReplica(key.hash, of: cache)
-        guard isPromoted || primaryResolver.isLocalReplicaUsable(key.hash), isCurrent else { return nil }
+        guard isPromoted || primaryResolver.isLocalReplicaUsable(key.hash) else { return nil }
         return entries.storedValue(key, orExpired: orExpired)
     }
 }

@@ -40,7 +40,7 @@ final class ReplicaServer: Sendable {
 
     private func isConnectedToOwner(of hash: UInt64) -> Bool {
         guard let owner = cluster.routing.owner(hash) else { return true }
-        return owner == cluster.me || cluster.isRecentlyConnected(owner)
+        return cluster.health[owner] != .longDisconnected
     }
 
     private func isFill(_ content: ContentView) -> Bool {

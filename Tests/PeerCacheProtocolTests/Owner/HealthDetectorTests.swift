@@ -100,6 +100,14 @@ import Testing
         #expect(bench.check(after: delay) == .healthy)
     }
 
+    @Test func healthWorsensWithTheTimeWithoutConnection() {
+        #expect(PeerHealth.withoutConnection(for: .milliseconds(149), isObserver: false) == .healthy)
+        #expect(PeerHealth.withoutConnection(for: .milliseconds(150), isObserver: false) == .disconnected)
+        #expect(PeerHealth.withoutConnection(for: .milliseconds(4_999), isObserver: false) == .disconnected)
+        #expect(PeerHealth.withoutConnection(for: .seconds(5), isObserver: false) == .longDisconnected)
+        #expect(PeerHealth.withoutConnection(for: .seconds(5), isObserver: true) == .disconnected)
+    }
+
     @Test func onlyLastingSlownessIsSustained() {
         let brief = Sickness.following(nil, health: .slow, now: .zero)
         #expect(brief?.sustainedHealth(current: .healthy) == .healthy)

@@ -20,6 +20,8 @@ import Testing
         #expect(report() == nil)
         sick[peers[0]] = sickness(.disconnected, seconds: 3)
         #expect(report() == nil)
+        sick[peers[0]] = sickness(.longDisconnected, seconds: 6)
+        #expect(report() == nil)
         sick[peers[0]] = sickness(.stalled, seconds: 3)
         #expect(report() == .seconds(3))
         sick[peers[1]] = sickness(.slow, seconds: 1)
