@@ -1,9 +1,6 @@
 /// Lists a cache's keys page by page. Every member lists its own keys in bucket order, but the members may stop at different buckets. A
 /// page ends at the earliest stopping point, because the merged list is incomplete after that point.
 package final class KeyLister: Sendable {
-    /// How long to wait before listing a page again. An unresponsive member will soon be declared dead, and news of a new member will
-    /// soon reach the others.
-    private static let retryInterval = TimeSpan.milliseconds(20)
     /// A pass can miss a key whose slot is being transferred, but two passes are enough. The old replica keeps a slot until the transfer is
     /// complete, so if the first pass misses a key, the second pass finds it on the new replica.
     private static let passesOverMovingSlots = 2
@@ -40,7 +37,7 @@ package final class KeyLister: Sendable {
                     "Cache \"\(cache.name)\": a member is not responding, or the member lists have not converged yet."
                 )
             }
-            let retryAt = ClusterClock.monotonicNow + Self.retryInterval
+            let retryAt = ClusterClock.monotonicNow + CallerOperation.convergenceDelay
             _ = await cluster.table.waitForChange(of: routing.digest, deadline: retryAt)
         }
     }

@@ -72,8 +72,8 @@ package struct CallerOperation: Sendable {
     private static let unansweredWritesMax = 3
     /// The shortest delay before a refused request is retried. A takeover usually fetches the slot within one round trip.
     private static let takeoverBackoffMin = TimeSpan.milliseconds(2)
-    /// The shortest delay if the placements differ, because the peers must first synchronize their member lists.
-    private static let mismatchBackoffMin = TimeSpan.milliseconds(20)
+    /// The shortest delay before a retry that needs the member lists to converge, because a member has just joined or failed.
+    package static let convergenceDelay = TimeSpan.milliseconds(20)
     private static let backoffMax = TimeSpan.milliseconds(50)
     /// Between these limits, the delay is the age of the operation divided by this number.
     private static let backoffDivisor = 4
@@ -125,7 +125,7 @@ package struct CallerOperation: Sendable {
             return hasTime ? send(to: owner) : giveUp
         case .refused(let hasSamePlacement):
             guard hasTime else { return giveUp }
-            let backoffMin = hasSamePlacement ? Self.takeoverBackoffMin : Self.mismatchBackoffMin
+            let backoffMin = hasSamePlacement ? Self.takeoverBackoffMin : Self.convergenceDelay
             let backoff = max((now - startedAt) / Self.backoffDivisor, backoffMin)
             return wait(for: nil, atMost: min(backoff, Self.backoffMax), now: now)
         case .conflict:
