@@ -7,7 +7,7 @@ package final class LeaseKeeper: Sendable {
         /// The lease generation in which this peer last logged that it was isolated.
         var loggedGeneration: UInt64 = 0
         /// For how long renewals have failed to restore contact with the majority. A pause of this process does not count.
-        var cutOffTime = Duration.zero
+        var cutOffTime = TimeSpan.zero
     }
 
     private let state: Lock<State>
@@ -22,9 +22,6 @@ package final class LeaseKeeper: Sendable {
     private let generationStart = Lock(Stamp.zero)
     /// Whether ``allowsWrites`` has been consulted since the last renewals were sent.
     private let isWriting = Atomic(false)
-
-    /// Calls wait this long for contact with a majority to return, which is enough to confirm a crash. Afterwards, they fail at once.
-    private static let cutOffGrace = Duration.seconds(1)
 
     private let cluster: Cluster
     /// Called when the lease's status has changed. The ``Replicator`` sets it.
@@ -151,7 +148,7 @@ package final class LeaseKeeper: Sendable {
         validUntil.store(published(state.lease.validUntil), ordering: .releasing)
         writableUntil.store(published(state.lease.writableUntil), ordering: .releasing)
         publishedGeneration.store(state.lease.generation, ordering: .releasing)
-        cluster.health.isCutOff = state.lease.isCutOff && state.cutOffTime > Self.cutOffGrace
+        cluster.health.isCutOff = state.lease.isCutOff && state.cutOffTime > CutOffMembers.grace
     }
 
     // MARK: Renewals
@@ -215,7 +212,7 @@ package final class LeaseKeeper: Sendable {
     private func checkContact() {
         let hasJoined = cluster.lifecycle.hasJoined
         state.withLock { state in
-            state.cutOffTime = hasJoined && state.lease.isCutOff ? state.cutOffTime + ClusterClock.tickInterval.duration : .zero
+            state.cutOffTime = hasJoined && state.lease.isCutOff ? state.cutOffTime + ClusterClock.tickInterval : .zero
         }
         let disconnected = voters.filter { cluster.directory.connection(to: $0) == nil }
         update { lease, now in

@@ -10,8 +10,9 @@ package struct CutOffMembers: Sendable {
         var lastAt: MonotonicTime
     }
 
-    /// A member that returns from a partition reports for a moment too, and calls should wait for that member.
-    private static let grace = TimeSpan.seconds(1)
+    /// How long calls wait for this peer, or for a reporting member, to regain its majority. That is enough to confirm a crash, or to
+    /// finish returning from a partition. Afterwards, calls fail at once.
+    package static let grace = TimeSpan.seconds(1)
     /// A report outlasts the interval between two renewals.
     private static let reportLifetime = TimeSpan.milliseconds(250)
 
