@@ -4,7 +4,7 @@ package protocol Plugin: Sendable {
     func start() async
     /// Runs while the peer listens, until the task is cancelled.
     func run() async
-    /// Called when a leaving peer has handed off its slots. It should return within about a second.
+    /// Called when a leaving peer has handed off its slots. It should wait for at most ``drainTimeout``.
     func drain() async
     func handle(_ event: PluginEvent)
     /// Handles a request on its connection's event loop, or returns `false` if the request is not meant for this plug-in.
@@ -12,6 +12,9 @@ package protocol Plugin: Sendable {
 }
 
 extension Plugin {
+    /// How long a leaving peer waits for one plug-in's unfinished work.
+    package static var drainTimeout: TimeSpan { .seconds(1) }
+
     package func start() async {}
     package func run() async {}
     package func drain() async {}
