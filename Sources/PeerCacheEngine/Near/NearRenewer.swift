@@ -8,7 +8,6 @@ package final class NearRenewer: Sendable {
     private static let renewalsPerLifetime = 3
     /// A longer `nearFor` does not make renewals any rarer.
     private static let lifetimeMax = TimeSpan.milliseconds(900)
-    private static let halfTick = TimeSpan.milliseconds(50)
 
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -95,7 +94,7 @@ package final class NearRenewer: Sendable {
         }
         let interval = (shortestLifetime / Self.renewalsPerLifetime).roundedDownToMilliseconds
         // Subtract half a tick, so that a tick that comes slightly early does not delay the renewal until the next one.
-        return interval - min(interval, Self.halfTick)
+        return interval - min(interval, ClusterClock.tickInterval / 2)
     }
 
     private func send(_ renewal: NearRenewal, to owner: PeerID, timing: WriteTiming) {

@@ -23,7 +23,7 @@ extension PeerConnection {
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
     /// If the last sweep is older than this, the event loop is blocked. Direct writes would then make this peer look responsive.
-    private static let sweepAgeMax = idleSweepInterval * 3 / 2
+    private static let sweepAgeMax = ClusterClock.tickInterval * 3 / 2
 
     /// Whether the connection is quiet enough for direct writes. Calls that the latest read has answered count too.
     private func hasFewCalls(_ state: borrowing State) -> Bool {

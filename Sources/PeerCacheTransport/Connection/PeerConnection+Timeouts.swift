@@ -4,7 +4,6 @@ internal import DequeModule
 
 /// Fails requests and closes the connection when the peer is unresponsive or slow.
 extension PeerConnection {
-    static let idleSweepInterval = ClusterClock.tickInterval
     /// Sweeps are more frequent while calls with a fallback are being made, so that these give up on a sick peer sooner.
     static let busySweepInterval = TimeSpan.milliseconds(25)
     private static let busyPeriod = TimeSpan.seconds(1)
@@ -33,7 +32,7 @@ extension PeerConnection {
 
     var sweepInterval: TimeSpan {
         let isBusy = state.withLock { $0.isBusy }
-        return isBusy ? Self.busySweepInterval : Self.idleSweepInterval
+        return isBusy ? Self.busySweepInterval : ClusterClock.tickInterval
     }
 
     private func updateSweepPace(_ state: inout State, now: MonotonicTime) {
