@@ -31,11 +31,6 @@ struct VoterQuorum: Sendable {
         return now + RequestTimeout(cluster.makeDeadline()).timeout(at: now)
     }
 
-    /// A peer that is cut off waits for no sick voter, whether or not the call has a fallback.
-    private func effective(_ policy: WaitPolicy) -> WaitPolicy {
-        cluster.health.isCutOff ? .unlessSlow() : policy
-    }
-
     /// Whether too few voters are known only because this peer is still joining. It is about to learn of more members, or to vote itself.
     private func expectsMoreVoters(than voters: [PeerID], _ routing: Routing) -> Bool {
         voters.count < sizes.votersMin && routing.view?.member(cluster.me)?.record.withholdsWeight == true
@@ -62,7 +57,8 @@ struct VoterQuorum: Sendable {
             }
             guard ClusterClock.monotonicNow < deadline else { return nil }
             let answeringCount = voters.count { cluster.health[$0].isAnswering }
-            if effective(policy).hasFallback, answeringCount < sizes.votersMin, !expectsMoreVoters(than: voters, routing) {
+            let mayGiveUp = cluster.health.effective(policy).hasFallback
+            if mayGiveUp, answeringCount < sizes.votersMin, !expectsMoreVoters(than: voters, routing) {
                 return nil
             }
             // Back off to give the peers time to agree on the voters.
@@ -97,7 +93,7 @@ struct VoterQuorum: Sendable {
                 voters: voters,
                 placement: routing.digest,
                 deadline: deadline,
-                waiting: effective(policy)
+                waiting: cluster.health.effective(policy)
             )
             let outcome = await call.run()
             return switch outcome {
@@ -147,7 +143,7 @@ struct VoterQuorum: Sendable {
                 voters: voters,
                 placement: routing.digest,
                 deadline: deadline,
-                waiting: effective(policy)
+                waiting: cluster.health.effective(policy)
             )
             let outcome = await call.run()
             switch outcome {

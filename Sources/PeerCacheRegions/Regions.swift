@@ -7,7 +7,6 @@ package import PeerCacheEngine
 /// The plug-in that sends invalidations to other regions (`regions.md`). Normally, a key's owner sends the invalidation for each write. The
 /// plug-in also tracks the writes that this peer receives as a replica. If their owner dies, this peer sends the invalidations instead.
 package final class Regions: Plugin, WriteObserver {
-    private static let drainTimeout = TimeSpan.seconds(1)
     /// How often ``drain()`` checks whether the other regions have acknowledged everything.
     private static let drainPollInterval = Duration.milliseconds(20)
     /// A key hash that belongs to the first slot. The top bits of a hash select its slot.

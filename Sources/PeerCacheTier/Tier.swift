@@ -62,8 +62,6 @@ package final class Tier: Plugin {
     private var connectTimeout: TimeSpan { max(timeout, .seconds(1)) }
     /// The lowest throughput to expect from the store. It determines how much extra time an operation gets for large values.
     private static let bytesPerSecondMin = 10_000_000
-    /// How long a stopping peer waits for its changes to be written.
-    private static let drainTimeout = TimeSpan.seconds(1)
     static let outboxPollInterval = Duration.milliseconds(5)
 
     package let cluster: Cluster

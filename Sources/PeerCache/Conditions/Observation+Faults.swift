@@ -25,7 +25,7 @@ extension ConditionTracker.Observation {
             reason = "it does not respond in time"
         case .unresponsive:
             reason = "it does not respond"
-        case .disconnected:
+        case .disconnected, .longDisconnected:
             reason = "there is no connection to it"
         }
         return Self(condition: Condition(.sickPeer, addresses: [address], reason: reason))

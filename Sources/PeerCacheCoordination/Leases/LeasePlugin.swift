@@ -15,9 +15,6 @@ final class LeasePlugin: Plugin, MetricSource {
         case failed
     }
 
-    /// How long a stopping peer waits for its singletons to release their leases.
-    private static let drainTimeout = TimeSpan.seconds(1)
-
     let claims = StripedCounters<ClaimOutcome>()
     let singletons = NamedStates<SingletonStatus>()
     /// Signals that a singleton has released its lease.

@@ -16,7 +16,7 @@ struct ClusterRemoval: Sendable {
         func send(_ message: Message, to member: PeerID, in cluster: Cluster) async -> Bool {
             let timeLeft = deadline - ClusterClock.monotonicNow
             guard timeLeft > .zero else { return false }
-            let policy = cluster.health.isCutOff ? .unlessSlow() : policy
+            let policy = cluster.health.effective(policy)
             if cluster.health.shouldAvoid(member, under: policy) {
                 // The member then applies the removal as soon as it recovers, before any later request of this peer.
                 cluster.post(message, to: member)
@@ -25,8 +25,6 @@ struct ClusterRemoval: Sendable {
             return await cluster.isAcknowledged(message, by: member, within: RequestTimeout(timeLeft.duration), waiting: policy)
         }
     }
-
-    static let retryInterval = TimeSpan.milliseconds(20)
 
     /// The cluster to remove from. It is either the cache's own cluster or the cluster of another region.
     let cluster: Cluster
@@ -75,7 +73,7 @@ struct ClusterRemoval: Sendable {
             }
             try Task.checkCancellation()
             try checkHealth(of: attempt.members.filter { rounds.isWaiting(for: $0.id) })
-            let retryAt = ClusterClock.monotonicNow + Self.retryInterval
+            let retryAt = ClusterClock.monotonicNow + CallerOperation.convergenceDelay
             guard retryAt < deadline else {
                 throw EngineError(
                     .indeterminate,
@@ -90,8 +88,7 @@ struct ClusterRemoval: Sendable {
 
     /// Throws if the removal should stop waiting for these members, because one of them is not answering.
     private func checkHealth(of members: [MemberRecord]) throws {
-        guard policy.hasFallback || cluster.health.isCutOff else { return }
-        guard let sick = members.first(where: { !cluster.health[$0.id].isAnswering }) else { return }
+        guard let sick = members.first(where: { cluster.health.shouldAvoid($0.id, under: policy) }) else { return }
         throw EngineError(
             .indeterminate,
             "Cache \"\(cache.name)\": the removal is not confirmed, because a member is not answering (\(cluster.describe(sick.id)))."

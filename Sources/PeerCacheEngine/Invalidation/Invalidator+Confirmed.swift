@@ -129,7 +129,7 @@ extension Invalidator {
             guard areAnswering, ClusterClock.monotonicNow < deadline, !Task.isCancelled else {
                 return .failure(cache.unconfirmedError(because: "a replica has not acknowledged it", in: cluster))
             }
-            try? await ClusterClock.sleep(for: ClusterRemoval.retryInterval.duration)
+            try? await ClusterClock.sleep(for: CallerOperation.convergenceDelay.duration)
         }
         return .success(removal.stamp)
     }

@@ -292,7 +292,7 @@ package final class ReplicaWriter: Sendable {
             guard !hasCallerLeft, !cluster.tasks.isStopped, otherReplicas(delivery.key.hash).contains(replica) else { break }
             // If this owner may have been replaced, a newer write of its successor could count as a confirmation.
             guard replicator.lease.allowsWrites else { break }
-            guard let connection = cluster.directory.connection(to: replica), connection.health != .unresponsive else { continue }
+            guard cluster.directory.connection(to: replica) != nil, cluster.health[replica] != .unresponsive else { continue }
             response = await attempt(delivery, timeout: RequestTimeout(cluster.makeDeadline(at: delivery.retryDeadline)))
         }
         return response
@@ -339,7 +339,7 @@ package final class ReplicaWriter: Sendable {
     private func mayRetry(_ content: Content, at replica: PeerID, after response: Response) -> Bool {
         switch response {
         case .unanswered(.unreachable), .unanswered(.closed):
-            cluster.isRecentlyConnected(replica)
+            cluster.health[replica] != .longDisconnected
         case .unanswered(.timedOut):
             content.large == nil
         default:

@@ -22,7 +22,7 @@ extension Replicator {
             if reads.end <= ClusterClock.monotonicNow {
                 reads.refusedWrites = []
             }
-            reads.end = earliest + Cluster.disconnectedReadWindow
+            reads.end = earliest + PeerHealth.disconnectedReadWindow
         }
     }
 
