@@ -287,8 +287,7 @@ package final class RemoteCallers: Sendable {
         let holders = callers.withLock { $0.values.filter { !$0.leases.isEmpty }.map(\.connection) }
         for connection in holders.sorted(by: { $0.id < $1.id }) {
             connection.watch()
-            guard cluster.health[connection.peer] != .healthy else { continue }
-            guard let caller = callers.withLock({ $0[ObjectIdentifier(connection)] }) else { continue }
+            guard connection.health != .healthy, let caller = callers.withLock({ $0[ObjectIdentifier(connection)] }) else { continue }
             for (id, lease) in caller.leases.sorted(by: { $0.key.number < $1.key.number }) {
                 lease.loader.loads.passOn(leaseOf: id.number)
             }
