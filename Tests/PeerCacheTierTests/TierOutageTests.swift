@@ -208,4 +208,47 @@ import PeerCacheTestTraits
         }
         try await withPeers(1, hasLoader: false) { _, caches in try await caches[0].expect(-1, nil) }
     }
+
+    @Test(arguments: [1, 2]) func clusterThatStartsDuringAnOutageDropsOnlyReloadableValues(peerCount: Int) async throws {
+        let source = source
+        let store = store
+        source[1] = "old"
+        try await withPeers(1) { peers, caches in
+            try await caches[0].expect(1, "old")
+            try await peers[0].cache("written", key: Int.self, value: String.self).set(1, "kept")
+            try await waitUntilFlushed(peers)
+            store.setMode(.fails)
+            source[1] = "new"
+            await caches[0].invalidate(1)
+        }
+        try await ClusterClock.sleep(for: .seconds(1))
+        try await withCluster(of: peerCount, configure: { $0.tier = .store(store) }) { peers in
+            let loaded = peers.map { peer in peer.cache("c", key: Int.self, value: String.self) { source.load($0) } }
+            let written = peers.map { $0.cache("written", key: Int.self, value: String.self) }
+            store.setMode(.works)
+            try await waitUntilFlushed(peers)
+            try await loaded[0].expect(1, "new")
+            try await written[0].expect(1, "kept")
+        }
+    }
+
+    @Test func peerThatJoinsDuringAnOutageKeepsTheValuesOfItsCluster() async throws {
+        let source = source
+        let store = store
+        try await withPeers(1) { peers, caches in
+            try await ClusterClock.sleep(for: .seconds(1))
+            try await caches[0].set(1, "kept")
+            try await ClusterClock.sleep(for: .seconds(1))
+            store.setMode(.fails)
+            let seed = try #require(peers[0].address)
+            let configuration = testConfiguration(seeds: [seed]) { $0.tier = .store(store) }
+            try await withRunningPeer(configuration) { joiner in
+                _ = joiner.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
+                try await eventually("the peer has joined") { joiner.snapshot().memberCount == 2 && joiner.readiness.isReady }
+                store.setMode(.works)
+                try await waitUntilFlushed(peers + [joiner])
+            }
+        }
+        try await withPeers(1) { _, caches in try await caches[0].expect(1, "kept") }
+    }
 }

@@ -74,6 +74,9 @@ import Testing
             try await cache.expect(key, "loaded")
             try await cache.set(key, "written")
             try await cache.remove(key)
+            try await cache.update(key) { $0 = "updated" }
+            try await cache.expect(key, "updated")
+            try await cache.remove(key)
             try await cache.expect(key, "loaded")
         }
     }
@@ -149,6 +152,51 @@ import Testing
                 let key = try remoteKey(of: cache)
                 let value = try await cache.getOrLoad(key) { "loaded" }
                 #expect(value == "loaded")
+            }
+        }
+    }
+
+    @Test(arguments: [false, true]) func evictionBeforeTheFlushFailsALoginButNotALogout(isLogout: Bool) async throws {
+        try await withPeers(1, options: options, hasLoader: false) { _, caches in
+            let cache = caches[0]
+            store.setMode(.hangs)
+            async let earlierWrite: Void = cache.set(1, "holds up the queue")
+            try await ClusterClock.sleep(for: .milliseconds(50))
+            let write = Task {
+                if isLogout {
+                    try await cache.remove(2)
+                } else {
+                    try await cache.set(2, "evicted")
+                }
+            }
+            try await ClusterClock.sleep(for: .milliseconds(50))
+            let untyped = cache.untyped
+            _ = untyped.descriptor.key(2.keyBytes).withView {
+                untyped.entries.store.drop(untyped.descriptor.id($0.hash), $0.bytes.bytes)
+            }
+            store.setMode(.works)
+            try await earlierWrite
+            if isLogout {
+                try await write.value
+            } else {
+                try await expectError(.indeterminate) { try await write.value }
+            }
+            try await cache.set(2, "retried")
+        }
+    }
+
+    @Test func removeAllOfAnObserverThrowsUntilTheTierHasIt() async throws {
+        try await withPeers(2, options: options, hasLoader: false) { peers, _ in
+            let seed = try #require(peers[0].address)
+            let configuration = testConfiguration(seeds: [seed]) { $0.role = .observer }
+            let observer = try CachePeer(configuration: configuration)
+            try await withGracefulShutdown(observer) {
+                let cache = observer.cache("c", key: Int.self, value: String.self, options: options)
+                try await ClusterClock.sleep(for: .seconds(1))
+                store.setMode(.fails)
+                try await expectError(.indeterminate) { try await cache.removeAll() }
+                try await repairStore(of: peers)
+                try await cache.removeAll()
             }
         }
     }
