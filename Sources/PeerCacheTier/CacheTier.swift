@@ -55,6 +55,11 @@ package final class CacheTier: BackingStore {
         }
     }
 
+    package func mayHaveDroppedValue(hash: UInt64, writtenAt stamp: Stamp) -> Bool {
+        guard let dropped = tier.state.withLock({ $0.droppedValues[BucketIndex(hash: hash)] }) else { return false }
+        return stamp <= dropped
+    }
+
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
         let mustWait = tier.state.withLock { state in
             state.outbox.clear(cache, upTo: stamp)

@@ -10,7 +10,7 @@ extension Tier {
             guard state.link.isUp, !state.outbox.covers(ownedKey) else { return nil }
             return (datasetID: state.datasetID, watermark: state.watermarks[cache.index])
         }
-        guard let expected else { return nil }
+        guard let expected, let distrusted = distrustedStamp(of: cache) else { return nil }
 
         let keys = [keyFormat.entry(key.bytes), keyFormat.watermarkKey]
         guard let values = await call({ try await $0.read(keys) }) else { return nil }
@@ -35,7 +35,7 @@ extension Tier {
         }
 
         // A durable store may have come back without the latest `removeAll`.
-        let invalidThrough = max(watermark.stamp, expected.watermark?.stamp ?? .zero)
+        let invalidThrough = max(watermark.stamp, expected.watermark?.stamp ?? .zero, distrusted)
         guard let record = entryValue.flatMap(TierRecord.init), record.stamp > invalidThrough else { return .miss }
         if case .value(_, _, _, let datasetHash) = record.content, datasetHash != TierRecord.fingerprint(watermark.datasetID) {
             return .miss

@@ -14,21 +14,33 @@ extension Tier {
         state.withLock { $0.takenOverSlots.formUnion(slots) }
     }
 
+    /// Schedules another attempt for a withheld value. The takeover that follows a short lapse of the lease changes no placement.
+    func resendWhenServing(_ slot: Slot, since time: WallTime) {
+        state.withLock { state in
+            state.takenOverSlots.insert(slot)
+            state.oldestWithheldValue = min(state.oldestWithheldValue ?? time, time)
+        }
+    }
+
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
         let now = ClusterClock.monotonicNow
-        let (slots, outageStart) = state.withLock { state in
+        let (slots, outageStart, oldestWithheld) = state.withLock { state in
             let slots = exchange(&state.takenOverSlots, with: SlotSet())
-            return (slots, state.link.outageStart(at: now))
+            let oldestWithheld = state.oldestWithheldValue.take()
+            return (slots, state.link.outageStart(at: now), oldestWithheld)
         }
         guard !slots.isEmpty else { return }
 
         // Resend everything from the start of the last store outage, if there was one.
         let sinceOutage = max(.zero, now - (outageStart ?? now))
-        let since = cluster.time - (sinceOutage + Self.inFlightMargin)
+        let recent = cluster.time - (sinceOutage + Self.inFlightMargin)
+        let since = min(recent, oldestWithheld ?? recent)
         let task = tasks.start { await self.resend(slots, since: since) }
         if task == nil {
-            state.withLock { $0.takenOverSlots.formUnion(slots) }
+            for slot in slots.slots {
+                resendWhenServing(slot, since: since)
+            }
         }
     }
 
@@ -59,7 +71,7 @@ extension Tier {
         cluster.routing.placement.owner(of: slot) == cluster.me
     }
 
-    private func isServing(_ slot: Slot) -> Bool {
+    func isServing(_ slot: Slot) -> Bool {
         replicator.availability(of: slot) == .owner && replicator.lease.isHeld
     }
 
@@ -131,16 +143,19 @@ extension Tier {
     /// - Parameter since: Entries older than this cluster time are left out.
     private func enqueueEntries(_ slot: Slot, since: WallTime) {
         let caches = caches.byIndex
-        var changes: [(OwnedKey, Stamp)] = []
+        var changes: [(key: OwnedKey, stamp: Stamp, isRemoval: Bool)] = []
         for bucket in BucketIndex.all(of: slot) {
             _ = replicator.store.readBucket(bucket, now: cluster.clock.tick(), valueBytesMax: { 0 }) { id, key, info, _ in
                 guard info.stamp.time >= since, cacheTier(of: caches[id.cache]) != nil else { return }
-                changes.append((OwnedKey(cache: id.cache, bytes: Array(key)), info.stamp))
+                changes.append((OwnedKey(cache: id.cache, bytes: Array(key)), info.stamp, info.isTombstone))
             }
         }
-        for (key, stamp) in changes {
-            guard let hash = caches[key.cache]?.descriptor.hash(key.bytes) else { continue }
-            enqueue(key, hash: hash, stamp)
+        for (key, stamp, isRemoval) in changes {
+            guard let cache = caches[key.cache] else { continue }
+            let hashedKey = cache.descriptor.key(key.bytes)
+            // A value that is not current would be sent as a tombstone, which could delete the record that the value was read from.
+            guard isRemoval || isCurrent(stamp, of: hashedKey, in: cache) else { continue }
+            enqueue(key, hash: hashedKey.hash, stamp)
         }
     }
 }

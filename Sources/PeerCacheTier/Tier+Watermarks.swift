@@ -75,6 +75,7 @@ extension Tier {
         let now = cluster.makeStamp(above: .zero)
         // The clock may have moved backwards since the cache was registered.
         let registeredAt = min(cacheTier(of: cache)?.registeredAt ?? now, now)
+        let distrusted = distrustedStamp(of: cache.descriptor) ?? .zero
 
         return state.withLock { state in
             // If this peer has connected to another dataset since the read, the result is obsolete.
@@ -82,6 +83,9 @@ extension Tier {
             let known = state.watermarks[cache.index]
             if let stored, stored.stamp >= (known?.stamp ?? .zero) {
                 state.watermarks[cache.index] = stored
+                if stored.stamp < distrusted {
+                    state.outbox.clear(cache.index, upTo: distrusted, keepsChanges: true)
+                }
                 return true
             }
 

@@ -97,12 +97,51 @@ extension Tier {
         return await write(entries)
     }
 
-    /// Builds the record for a changed key. If this peer has no value for the key, the record is a tombstone. The tombstone's stamp is just
-    /// below the change's stamp, so that it cannot replace a new value that the store already has. A tagged value is also written as a
-    /// tombstone, because the store cannot tell whether one of the value's tags has been removed.
+    /// Whether a stored value may be written to the store. After a lapse of the lease, the majority may have replaced or removed the value,
+    /// and the store may have lost that record. The value is trusted again once a takeover has compared it with the other replicas.
+    func isCurrent(_ stamp: Stamp, of key: HashedKey, in cache: UntypedCache) -> Bool {
+        if replicator.lease.isHeld(since: stamp) {
+            return true
+        }
+        // A minority that resumes gets a new origin, and its takeover has not compared the older values with the majority's.
+        guard stamp.clock >= clusterOrigin, replicator.isServing(key.hash) else { return false }
+        // The takeover may have replaced the value since the caller read it.
+        return key.withView(cache.entries.storedInfo)?.stamp == stamp
+    }
+
+    /// Returns the value of a changed key, or `nil` if the store must get a tombstone.
+    private func valueToSend(_ change: Outbox.Change, _ cache: UntypedCache) -> FoundValue? {
+        let key = change.hashedKey
+        guard let found = cache.entries.storedValue(key) else {
+            if key.withView(cache.entries.storedInfo) == nil {
+                recordDroppedValue(change, of: cache)
+            }
+            return nil
+        }
+        // The store cannot tell whether one of a value's tags has been removed.
+        guard found.tags.isEmpty else { return nil }
+        guard isCurrent(found.stamp, of: key, in: cache) else {
+            recordDroppedValue(change, of: cache)
+            resendWhenServing(Slot(hash: key.hash), since: found.stamp.time)
+            return nil
+        }
+        return found
+    }
+
+    private func recordDroppedValue(_ change: Outbox.Change, of cache: UntypedCache) {
+        guard cache.descriptor.requiresTier else { return }
+        let bucket = BucketIndex(hash: change.hash)
+        state.withLock { state in
+            let previous = state.droppedValues[bucket] ?? .zero
+            state.droppedValues[bucket] = max(previous, change.stamp)
+        }
+    }
+
+    /// Builds the record for a changed key. A tombstone's stamp is just below the change's stamp, so that it cannot replace a new value that
+    /// the store already has.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ keyFormat: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
         let key = keyFormat.entry(change.key.bytes)
-        guard let found = cache.entries.storedValue(change.hashedKey), found.tags.isEmpty else {
+        guard let found = valueToSend(change, cache) else {
             return (key: key, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
         let expiresAt = found.ttl.map { cluster.time + $0 }

@@ -34,6 +34,7 @@ package final class Tier: Plugin {
         /// The ID of the dataset for which this peer has started or completed a resend of all its entries.
         var resentDatasetID = ""
         var isResending = false
+        var startOutcome = StartOutcome.pending
         fileprivate var calls: [UInt64: Call] = [:]
         fileprivate var lastCallID: UInt64 = 0
         /// The task of the latest attempt to connect.
@@ -43,6 +44,11 @@ package final class Tier: Plugin {
         var isCreatingWatermarks = false
         /// The slots that this peer has taken over, and whose recent entries it has not queued yet.
         var takenOverSlots = SlotSet()
+        /// The time of the oldest value that was withheld from the store since the last resend began. Its slot is in `takenOverSlots`.
+        var oldestWithheldValue: WallTime?
+        /// For each bucket, the latest change that was sent as a tombstone because its value was gone or withheld. Only caches that require
+        /// the tier count. Recording buckets instead of keys bounds the table.
+        var droppedValues: [BucketIndex: Stamp] = [:]
         /// The reason for the last failure. If the same failure repeats, it is not logged as a warning again.
         fileprivate var lastFailureReason = ""
     }
@@ -95,6 +101,8 @@ package final class Tier: Plugin {
             tick()
         case .didChangePlacement(let routing, let before, let moved) where !before.isEmpty:
             recordTakeovers(among: moved, in: routing)
+        case .clockMovedBack:
+            discardOldStamps()
         case .stopped:
             stop()
         default:
@@ -102,9 +110,23 @@ package final class Tier: Plugin {
         }
     }
 
+    /// Stamps from before the clock moved backwards would also cover new writes.
+    private func discardOldStamps() {
+        let now = cluster.makeStamp(above: .zero)
+        state.withLock { state in
+            state.droppedValues = [:]
+            if case .distrustsEntries = state.startOutcome {
+                state.startOutcome = .failed(at: now)
+            }
+        }
+    }
+
     func cacheTier(of cache: UntypedCache?) -> CacheTier? {
         cache?.owner.backingStore as? CacheTier
     }
+
+    /// The time at which this peer's cluster was founded or resumed as a minority, or zero before this peer's first takeover.
+    var clusterOrigin: ClockReading { replicator.state.withLock { $0.machine.origin } }
 
     package var isUp: Bool { state.withLock { $0.link.isUp } }
 
@@ -246,6 +268,9 @@ package final class Tier: Plugin {
                 // Ignore the connection if the attempt has timed out or the peer has stopped in the meantime.
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
                 state.link.connected(at: ClusterClock.monotonicNow)
+                if case .pending = state.startOutcome {
+                    state.startOutcome = .connected
+                }
                 state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != datasetID
                 if state.datasetID != datasetID, !isDurable {
                     state.watermarks = [:]
@@ -274,6 +299,7 @@ package final class Tier: Plugin {
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
     /// - Parameter isUnhandled: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
     private func handleFailure(_ reason: String, if isUnhandled: (State) -> Bool = { _ in true }) {
+        let now = cluster.makeStamp(above: .zero)
         let aborted = state.withLock { state in
             var aborted = AbortedWork()
             guard isUnhandled(state) else { return aborted }
@@ -281,6 +307,9 @@ package final class Tier: Plugin {
             let isRepeated = !state.link.isUp && state.lastFailureReason == reason
             aborted.isNewFailure = !state.isStopped && !isRepeated
             state.lastFailureReason = reason
+            if case .pending = state.startOutcome {
+                state.startOutcome = .failed(at: now)
+            }
             state.link.failed(at: ClusterClock.monotonicNow, jitter: PeerRandom.fraction())
 
             aborted.calls = Array(state.calls.values)

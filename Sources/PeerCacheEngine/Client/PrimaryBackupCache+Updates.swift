@@ -81,7 +81,8 @@ extension PrimaryBackupCache {
             return notServing(key)
         }
         let versioned: VersionedValue
-        let message = cache.message(.readForUpdate(locking: wantsUpdateLock ? .always : .ifContended), key: key.bytes)
+        let read = Request.readForUpdate(locking: wantsUpdateLock ? .always : .ifContended, callerCanLoad: cache.hasLoader)
+        let message = cache.message(read, key: key.bytes)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline), waiting: policy) {
         case .versionedValue(let seen):
             versioned = seen

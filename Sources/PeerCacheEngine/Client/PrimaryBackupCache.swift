@@ -225,7 +225,7 @@ package final class PrimaryBackupCache: Consistency {
         _ deadline: Deadline,
         refusal: inout Refusal?
     ) async throws -> KeyRouter.Attempt<FoundValue?> {
-        let message = cache.message(.readForUpdate(locking: .never), key: key.bytes)
+        let message = cache.message(.readForUpdate(locking: .never, callerCanLoad: cache.hasLoader), key: key.bytes)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline), waiting: readPolicy(.get, canLoad: false, deadline)) {
         case .versionedValue(let versioned):
             releaseUpdateLock(versioned, of: key, to: owner)

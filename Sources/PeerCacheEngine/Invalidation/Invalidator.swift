@@ -120,8 +120,24 @@ package final class Invalidator: Sendable {
         let stamp = try await derivedValues.changing(RemovedEntries.all.inputChange, until: deadline) {
             try await removeAtMembers(.all, until: deadline, waiting: .untilTimeout)
         }
+        if cluster.isObserver {
+            try await confirmClearThroughMembers(upTo: stamp, until: deadline)
+            return
+        }
         guard cache.requiresTier, let tier = bulkRemover.backingStore else { return }
         guard await tier.confirmClear(upTo: stamp) else { throw cache.missingFromTierError(at: stamp) }
+    }
+
+    /// An observer has no connection to the tier. It asks all members, because one that does not know the cache acknowledges anyway.
+    private func confirmClearThroughMembers(upTo stamp: Stamp, until deadline: MonotonicTime) async throws {
+        guard cache.throwsIfUnreachable, !cache.hasLoader, !cache.isStrict else { return }
+        let message = cache.message(.clear(upTo: stamp, RemovalScope(confirmsTier: true)))
+        for member in cluster.routing.placement.members {
+            let timeout = RequestTimeout(cluster.makeDeadline(at: deadline))
+            guard await cluster.isAcknowledged(message, by: member.id, within: timeout) else {
+                throw cache.unconfirmedError(because: "\(cluster.describe(member.id)) or its tier is unavailable", in: cluster)
+            }
+        }
     }
 
     /// Runs an invalidation on this cache and, concurrently, on the caches that are linked to it.

@@ -3,10 +3,10 @@ extension KeyOwner {
     private static let renewalPollInterval = Duration.milliseconds(5)
 
     /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot, or if
-    /// the cache requires the tier and that has not answered.
+    /// the cache requires the tier and that has not answered. A caller that can load the key continues without the tier.
     /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is
     /// `nil`.
-    package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0) async -> VersionedValue? {
+    package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0, callerCanLoad: Bool = false) async -> VersionedValue? {
         // Read the stamp before the value. If the stamp is unchanged when the update is written, no other write came in between.
         let latestStamp = entries.knownStamp(key)
         if replicator.admitRequest(for: key.hash, cluster.routing) {
@@ -14,7 +14,7 @@ extension KeyOwner {
                 recordRead(key.hash)
                 return VersionedValue(found: found, latestKnownStamp: found.stamp, updateLock: updateLock)
             }
-            let fromBackingStore = await readThroughForUpdate(key, above: latestStamp)
+            let fromBackingStore = await readThroughForUpdate(key, above: latestStamp, callerCanLoad: callerCanLoad)
             // Check again that this peer serves the slot. If the slot was just released, the key may still have a value on the new owner.
             // Reporting a miss would make the update start from an empty value.
             if var versioned = fromBackingStore, replicator.isServing(key.hash) {
@@ -47,12 +47,12 @@ extension KeyOwner {
 
     /// Reads a key from the backing store for an update, without running the loader. The update still detects a concurrent write, because
     /// that write changes the key's stamp. Returns `nil` if the update must not start from an empty value.
-    private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> VersionedValue? {
+    private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp, callerCanLoad: Bool) async -> VersionedValue? {
         let missing = VersionedValue(found: nil, latestKnownStamp: latestStamp)
         guard cache.hasBackingStore else { return missing }
         let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)
         let result = await primaryResolver.readThrough(key, lease)
-        if case .unavailable = result {
+        if case .unavailable = result, !callerCanLoad {
             return nil
         }
         guard case .found(let loaded) = result else { return missing }

@@ -62,8 +62,10 @@ extension KeyOwner {
     func waitForTier(_ tier: any BackingStore, toWrite key: HashedKey, _ stored: Stored, then next: @escaping @Sendable (Stored) -> Void) {
         let isRequired = cache.requiresTier
         tier.whenWritten(OwnedKey(key, of: cache)) { isWritten in
+            let needsValue = isRequired && stored.status == .ok && !stored.isRemoval
+            let isDropped = needsValue && tier.mayHaveDroppedValue(hash: key.hash, writtenAt: stored.stamp)
             var result = stored
-            result.isMissingFromTier = isRequired && !isWritten
+            result.isMissingFromTier = (isRequired && !isWritten) || isDropped
             next(result)
         }
     }
@@ -139,7 +141,7 @@ extension KeyOwner {
         if case .replicate = step {
             nearCache.invalidateNearEntries(of: key, below: stamp)
         }
-        return Stored(step: step, stamp: stamp, others: others, takeoverCount: takeoverCount)
+        return Stored(step: step, stamp: stamp, others: others, takeoverCount: takeoverCount, isRemoval: write.content.isRemoval)
     }
 
     private func makeDecision(for write: Write, holdsKeyLock: Bool) -> OwnerWrite {

@@ -43,6 +43,7 @@ extension KeyOwner {
         var others: [PeerID] = []
         /// The slot's entry in ``Replicator/takeoverCounts`` just before the write was stored.
         var takeoverCount: UInt8 = 0
+        var isRemoval = false
         /// Whether a replica has confirmed the write.
         package var isReplicated = false
         /// Whether the cache requires the tier, and the tier has not confirmed the write.

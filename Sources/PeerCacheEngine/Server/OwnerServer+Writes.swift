@@ -78,7 +78,7 @@ extension OwnerServer {
         }
     }
 
-    func serveReadForUpdate(_ request: CacheRequest, locking: Request.UpdateLocking) {
+    func serveReadForUpdate(_ request: CacheRequest, locking: Request.UpdateLocking, callerCanLoad: Bool) {
         let key = request.key
         let reply = request.reply
         let needsUpdateLock = locking == .always || (locking == .ifContended && !keyOwner.updateQueue.isIdle)
@@ -106,7 +106,7 @@ extension OwnerServer {
         let deadline = ClusterClock.monotonicNow + (request.message.timeout ?? .zero)
         request.callers.start(reply) { [self] in
             let lockToken = needsUpdateLock ? await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: locking == .always) : 0
-            guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken) else {
+            guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken, callerCanLoad: callerCanLoad) else {
                 reply.send(cluster.notOwner(because: keyOwner.missRefusalReason(for: key)))
                 return
             }

@@ -16,6 +16,10 @@ struct RemovalServer: Sendable {
             reply.reject(.clockSkew)
             return
         }
+        if scope.confirmsTier {
+            confirmClear(in: cache?.owner.backingStore, upTo: stamp, reply)
+            return
+        }
         if let cache {
             cache.bulkRemover.clearLocally(upTo: stamp)
             relay(.all, in: cache, upTo: stamp, scope, reply)
@@ -26,6 +30,18 @@ struct RemovalServer: Sendable {
             return
         }
         store.clear(cache.index, upTo: stamp) { reply.send(.ok) }
+    }
+
+    private func confirmClear(in tier: (any BackingStore)?, upTo stamp: Stamp, _ reply: Reply) {
+        guard let tier else {
+            reply.send(.ok)
+            return
+        }
+        callers.start(reply) {
+            let isConfirmed = await tier.confirmClear(upTo: stamp)
+            let response: Response = isConfirmed ? .ok : .timedOut()
+            reply.send(response)
+        }
     }
 
     func removeTags(_ message: IncomingMessage, _ scope: RemovalScope) {

@@ -135,8 +135,8 @@ final class RequestServer: MessageHandler {
             owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
         case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
             owner.serveWriteMany(request, start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
-        case .readForUpdate(let locking):
-            owner.serveReadForUpdate(request, locking: locking)
+        case .readForUpdate(let locking, let callerCanLoad):
+            owner.serveReadForUpdate(request, locking: locking, callerCanLoad: callerCanLoad)
         case .compareAndSet(_, let expected, let lockToken, let preserved):
             let versioned = VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken)
             owner.serveCompareAndSet(request, after: versioned, preserving: preserved)

@@ -42,7 +42,7 @@ package struct ReplicaMachine: Sendable {
     // Takeover.
     var leaseStatus = OwnershipLease.Status.lapsed
     /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
-    var origin = ClockReading.zero
+    package internal(set) var origin = ClockReading.zero
     /// The round of reports that is in progress, if any.
     var takeover: Takeover?
     /// Members that have not reported their copies yet, because they are new or a handoff did not wait for them. They may have writes that

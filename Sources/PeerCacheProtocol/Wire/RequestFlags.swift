@@ -30,6 +30,9 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let fetch = takeover
     /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
     package static let wantsValue = RequestFlags(rawValue: 1 << 4)
+    /// In a `clear` request, asks the receiver to confirm that its tier has an earlier clear. A peer of 0.5.0 only repeats that clear. It
+    /// shares the bit of ``wantsValue``.
+    package static let confirmsTier = wantsValue
     /// In a `get` request, means that the sender is taking the key's slot over from the receiver, and wants only a stored value.
     package static let fromSuccessor = RequestFlags(rawValue: 1 << 5)
     /// In a `get` or `getMany` request, means that the caller wants to run its own loader. It accompanies ``callerLoadsIfOwnerCannot``,
@@ -46,6 +49,7 @@ package struct RequestFlags: OptionSet, Sendable {
     /// In a strict cache's `get` request, asks the owner to refresh the value that has the request's stamp. No response is sent.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
     /// In a `get` request, means that the caller can load the key itself. The owner may then respond with the status `load`.
+    /// In a `readForUpdate` request, it lets the owner continue without the tier.
     package static let callerCanLoad = RequestFlags(rawValue: 1 << 20)
     /// In an `endLease` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also
     /// set, the caller loaded a value that is too large to send.

@@ -49,7 +49,7 @@ package enum Request: Sendable {
     /// Returns `written`.
     case removeOlder(than: Stamp)
     /// Reads a key without loading it, usually to update it. Returns `versionedValue`.
-    case readForUpdate(locking: UpdateLocking)
+    case readForUpdate(locking: UpdateLocking, callerCanLoad: Bool = false)
     /// Stores the content if the key's latest stamp is still `expected`. Returns `written` or `superseded`.
     case compareAndSet(start: Stamp, expected: Stamp, updateLock: UInt64, preserving: UpdateAction.PreservedAttributes)
     /// Releases an update lock without writing. There is no response.
@@ -160,9 +160,12 @@ package struct RemovalScope: Sendable {
     /// Whether the removal came from another region. The receiver does not forward such a removal, because the region that issued it
     /// notifies all the other regions itself.
     package let isFromRegion: Bool
+    /// Whether the receiver has applied this clear already, and must only confirm that its tier has it too.
+    package let confirmsTier: Bool
 
-    package init(placement: UInt64 = 0, isFromRegion: Bool = false) {
+    package init(placement: UInt64 = 0, isFromRegion: Bool = false, confirmsTier: Bool = false) {
         self.placement = placement
         self.isFromRegion = isFromRegion
+        self.confirmsTier = confirmsTier
     }
 }

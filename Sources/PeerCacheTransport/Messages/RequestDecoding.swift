@@ -35,7 +35,7 @@ extension Request {
             case .removeOlder:
                 .removeOlder(than: wire.stamp)
             case .readForUpdate:
-                .readForUpdate(locking: wire.updateLocking)
+                .readForUpdate(locking: wire.updateLocking, callerCanLoad: wire.has(.callerCanLoad))
             case .compareAndSet where wire.has(.updateLock):
                 .releaseUpdateLock(wire.updateLock)
             case .compareAndSet:

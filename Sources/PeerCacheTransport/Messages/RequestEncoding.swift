@@ -126,10 +126,11 @@ extension Request {
         case .removeOlder(let stamp):
             wire.kind = .removeOlder
             wire.stamp = stamp
-        case .readForUpdate(let locking):
+        case .readForUpdate(let locking, let callerCanLoad):
             wire.kind = .readForUpdate
             wire.set(.readOnly, if: locking == .never)
             wire.set(.updateLock, if: locking == .always)
+            wire.set(.callerCanLoad, if: callerCanLoad)
         case .compareAndSet(let start, let expected, let lockToken, let preserved):
             wire.kind = .compareAndSet
             wire.stamp = start

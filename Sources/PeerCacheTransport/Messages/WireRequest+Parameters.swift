@@ -39,11 +39,12 @@ extension WireRequest {
         set(.callerLoadsFirst, if: loader == .callersLoader)
     }
 
-    var removalScope: RemovalScope { RemovalScope(placement: placement, isFromRegion: has(.fromRegion)) }
+    var removalScope: RemovalScope { RemovalScope(placement: placement, isFromRegion: has(.fromRegion), confirmsTier: has(.confirmsTier)) }
 
     mutating func set(_ scope: RemovalScope) {
         placement = scope.placement
         set(.fromRegion, if: scope.isFromRegion)
+        set(.confirmsTier, if: scope.confirmsTier)
     }
 
     var leaseOutcome: Request.LeaseOutcome {

@@ -21,9 +21,10 @@ package struct Scenario: Sendable, CustomStringConvertible {
         case fullStore
         case hotSessions
         case regions
+        case tier
 
         /// Whether the feature changes the deployment in a way that voids the guarantees of the others.
-        var runsAlone: Bool { self == .regions || self == .hotSessions || self == .strictEviction }
+        var runsAlone: Bool { self == .regions || self == .hotSessions || self == .strictEviction || self == .tier }
 
         var isStrict: Bool { self == .strictValues || self == .strictEviction || self == .strictLoads }
     }
@@ -85,6 +86,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
         } else if features == [.hotSessions] {
             instanceCount = 3
             kinds = Self.failoverEpisodes
+        } else if features == [.tier] {
+            instanceCount = 3
+            kinds = [.deploy, .partition, .longPartition]
         } else if drawnCount == 2, allowsPair {
             instanceCount = 2
             kinds = Self.pairEpisodes

@@ -98,6 +98,9 @@ final class Deployment: Sendable {
         for region in scenario.regions where region != instance.region {
             configuration.otherRegions[region] = .custom(Discovery(deployment: self, region: region, asker: instance))
         }
+        for workload in workloads {
+            workload.configure(&configuration)
+        }
         return configuration
     }
 

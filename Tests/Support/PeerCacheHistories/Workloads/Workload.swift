@@ -2,11 +2,18 @@ import PeerCache
 
 /// The part of the simulated application that uses one feature, and checks that feature's guarantees afterwards.
 protocol Workload: Sendable {
+    /// Adds the settings that the workload needs on every instance.
+    func configure(_ configuration: inout CachePeerConfiguration)
+
     /// Registers the workload's caches with a peer that has not started yet.
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client
 
     /// Returns a description of each broken guarantee.
     func violations(in history: History) -> [String]
+}
+
+extension Workload {
+    func configure(_: inout CachePeerConfiguration) {}
 }
 
 /// What a ``Workload`` does on one instance.
@@ -64,6 +71,8 @@ extension Scenario {
             [Flood(of: .loadedValues, recorder), WrittenValues.sessions(named: "idle-sessions", recorder)]
         case .hotSessions:
             [Flood(of: .writtenValues, recorder), HotSessions(recorder)]
+        case .tier:
+            [TierWrites(recorder)]
         case .regions:
             [LoadedValues.acrossRegions(recorder), WrittenValues.acrossRegions(recorder)]
         }
