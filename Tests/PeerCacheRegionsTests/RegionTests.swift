@@ -356,6 +356,39 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test(arguments: [false, true]) func resumedMinoritySendsNoValuesUntilItHasMerged(usesUpdate: Bool) async throws {
+        try await withRegions(isolationTimeout: .seconds(10)) { regions in
+            // In a cluster of two, the peer with the lower ID keeps its lease.
+            let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
+            let options = CacheOptions(acrossRegions: .values)
+            let caches = (peers + regions.us.peers).map { $0.cache("values", key: Int.self, value: String.self, options: options) }
+            let majority = caches[0]
+            let minority = caches[1]
+            let remote = caches[2]
+            let key = try #require((0..<50).first { peers[1].cluster.routing.isOwned(minority.untyped.descriptor.hash($0.keyBytes)) })
+            try await minority.set(key, "old")
+            try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
+
+            try peers[0].setLink(to: peers[1], isBlocked: true)
+            try await waitUntilResumed([peers[0]])
+            try await majority.remove(key)
+            try await waitUntilResumed([peers[1]])
+            try await minority.expect(key, "old")
+            if usesUpdate {
+                try await minority.update(key) { (value: inout String?) -> Void in value?.append("er") }
+            } else {
+                _ = try await minority.touch(key, ttl: .seconds(3_600))
+            }
+            try await ClusterClock.sleep(for: .seconds(2))
+            try await remote.expect(key, nil)
+
+            try peers[0].setLink(to: peers[1], isBlocked: false)
+            try await regions.eu.settle()
+            try await minority.set(key, "merged")
+            try await eventually("the value arrives") { try await remote.get(key) == "merged" }
+        }
+    }
+
     @Test func valueFromALaggingDatabaseIsReloaded() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<5)

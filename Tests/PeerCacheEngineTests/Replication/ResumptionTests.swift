@@ -1,0 +1,102 @@
+import PeerCacheCore
+import PeerCacheTestTraits
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests what a minority serves once it has resumed as a separate cluster.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ResumptionTests {
+    private let keys = 0..<20
+    private let rows = Rows()
+
+    private func withPeers(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
+        // The timeouts differ, so that the members of a minority resume at different times.
+        let timeout = Lock(Duration.zero)
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            timeout.withLock { $0 += .seconds(1) }
+            configuration.isolationTimeout = timeout.withLock { $0 }
+        }
+        try await withTestCluster(count, configure: configure, body)
+    }
+
+    private func makeCaches(in cluster: TestCluster) async throws -> [Cache<Int, String>] {
+        var options = CacheOptions(copies: 3)
+        options.absentFor = .seconds(3_600)
+        let rows = rows
+        let caches = cluster.peers.map { peer in
+            peer.cache("rows", key: Int.self, value: String.self, options: options) { rows.query($0) }
+        }
+        try await cluster.settle()
+        return caches
+    }
+
+    private func setRows(to row: String?) {
+        for key in keys {
+            rows.set(key, row)
+        }
+    }
+
+    private func expect(_ row: String?, in caches: some Sequence<Cache<Int, String>>) async throws {
+        for cache in caches {
+            for key in keys {
+                try await cache.expect(key, row)
+            }
+        }
+    }
+
+    @Test(arguments: [1, 2], [false, true]) func minorityReloadsValuesAndAbsences(size: Int, wasAbsent: Bool) async throws {
+        try await withPeers(2 * size + 1) { cluster in
+            let caches = try await makeCaches(in: cluster)
+            let old: String? = wasAbsent ? nil : "old"
+            setRows(to: old)
+            try await expect(old, in: caches)
+
+            let minority = Array(cluster.peers.prefix(size))
+            try cluster.setLinks(of: minority, areBlocked: true)
+            setRows(to: "new")
+            try await waitUntilResumed(minority)
+            try await expect("new", in: caches.prefix(size))
+        }
+    }
+
+    @Test func majorityKeepsTheValuesThatTheMinorityHasDropped() async throws {
+        try await withPeers(3) { cluster in
+            let caches = try await makeCaches(in: cluster)
+            setRows(to: "row")
+            try await expect("row", in: caches)
+            try await ClusterClock.sleep(for: .seconds(1))
+
+            let peer = cluster.peers[0]
+            try cluster.setLinks(of: [peer], areBlocked: true)
+            try await waitUntilResumed([peer])
+            #expect(peer.engine.store.usage(of: caches[0].untyped.index).entries == 0)
+
+            try cluster.setLinks(of: [peer], areBlocked: false)
+            try await cluster.settle()
+            setRows(to: "reloaded")
+            try await expect("row", in: caches)
+        }
+    }
+
+    @Test(arguments: [false, true]) func survivorOfTwoKeepsCacheOnlyValues(hasLoaded: Bool) async throws {
+        try await withPeers(2) { cluster in
+            // The peer with the higher ID loses its lease.
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }
+            let caches = peers.map { $0.cache("visits", key: Int.self, value: String.self, options: .cacheOnly()) }
+            try await cluster.settle()
+            for key in keys {
+                try await caches[1].set(key, "written")
+            }
+            if hasLoaded {
+                _ = try await caches[1].getOrLoad(keys.upperBound) { "loaded" }
+            }
+
+            try cluster.setLinks(of: [peers[1]], areBlocked: true)
+            try await waitUntilResumed([peers[1]])
+            try await expect("written", in: [caches[1]])
+        }
+    }
+}
