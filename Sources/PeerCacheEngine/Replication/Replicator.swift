@@ -43,7 +43,10 @@ package final class Replicator: Sendable {
     private let provisionalSlots = Lock(SlotSet())
     /// The same for ``ReplicaMachine/takeoverSources``.
     let takeoverSources = Lock(TakeoverSources())
+    /// The same for ``ReplicaMachine/isResumedMinority``.
+    private let resumedMinorityFlag = Atomic(false)
 
+    let resumption: Resumption
     let recentReads = RecentReads()
     package let cluster: Cluster
     package let store: ByteStore
@@ -70,6 +73,7 @@ package final class Replicator: Sendable {
         self.lease = lease
         self.coherence = coherence
         self.invalidationLog = invalidationLog
+        resumption = Resumption(cluster: cluster, store: store, caches: caches, coherence: coherence)
         state = Lock(State(machine: ReplicaMachine(configuration, me: cluster.me)))
         lease.onChange.withLock { onChange in
             onChange = { [weak self] in self?.wake() }
@@ -109,6 +113,9 @@ package final class Replicator: Sendable {
 
     /// The members whose reports or data this peer needs before it can serve all its slots. It is empty while the lease has lapsed.
     package var membersAwaitedByTakeover: [PeerID] { state.withLock { $0.machine.membersAwaitedByTakeover } }
+
+    /// Whether this peer serves without a majority, which may still be running and changing the same keys.
+    package var isResumedMinority: Bool { resumedMinorityFlag.load(ordering: .acquiring) }
 
     // MARK: Copying ahead
 
@@ -235,12 +242,15 @@ package final class Replicator: Sendable {
             handle(.answered(id, .none))
         }
         handle(demanded.isEmpty ? .tick : .demand(demanded))
+        resumption.tick()
     }
 
     /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.
     package func startOver(as me: PeerID) {
         state.withLock { state in
             state.machine.reset(as: me)
+            resumption.cancel()
+            resumedMinorityFlag.store(false, ordering: .releasing)
             unfencedSlots.withLock { $0 = SlotSet() }
             provisionalSlots.withLock { $0 = SlotSet() }
             takeoverSources.withLock { $0 = TakeoverSources() }
@@ -260,10 +270,19 @@ package final class Replicator: Sendable {
         if state.machine.isFetching {
             state.machine.hasCachesToRescue = !reloadableCaches.isEmpty && !cacheOnlyCaches.isEmpty
         }
+        if case .leaseStatus(.heldInIsolation) = input {
+            resumption.begin()
+        }
+        state.machine.isDroppingOldValues = resumption.delaysTakeover
         state.machine.handle(input, now: cluster.clock.now(), isEmpty: store.isEmpty, into: &effects)
         let isAwaitingOrigin = state.machine.isAwaitingOrigin
         cluster.health.cutOffMembers.withLock { $0.blocksAllOwners = isAwaitingOrigin }
         apply(effects, state)
+        // This follows `apply`, so that a merge has stopped the slots before their old values are trusted again.
+        resumedMinorityFlag.store(state.machine.isResumedMinority, ordering: .releasing)
+        if !state.machine.isSeparated {
+            resumption.cancel()
+        }
         return effects
     }
 
