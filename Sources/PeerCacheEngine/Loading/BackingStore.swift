@@ -25,6 +25,8 @@ package protocol BackingStore: AnyObject, WriteObserver {
     func confirmRemovals(_ removals: [Outbox.Change]) async -> Bool
     /// Repeats a ``clear(_:upTo:_:)``, and returns whether the store has it.
     func confirmClear(upTo stamp: Stamp) async -> Bool
+    /// Returns the writes for whose keys the store has a later value or removal, or `nil` if the store did not answer.
+    func supersededWrites(among writes: [Outbox.Change]) async -> [Outbox.Change]?
 }
 
 /// The result of looking up a key in a `BackingStore`.

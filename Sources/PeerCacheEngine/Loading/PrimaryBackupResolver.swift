@@ -109,7 +109,7 @@ final class PrimaryBackupResolver: MissResolver {
     func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
         let access = replicator.access(to: hash)
         let isReplica = cluster.routing.isReplica(Slot(hash: hash), copies: cache.copies)
-        return access.isReadable(isReplica: isReplica)
+        return access.isReadable(isReplica: isReplica) && !replicator.resumption.withholdsValues(of: cache)
     }
 
     func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {

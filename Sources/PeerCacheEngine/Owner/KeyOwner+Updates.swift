@@ -9,7 +9,7 @@ extension KeyOwner {
     package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0, callerCanLoad: Bool = false) async -> VersionedValue? {
         // Read the stamp before the value. If the stamp is unchanged when the update is written, no other write came in between.
         let latestStamp = entries.knownStamp(key)
-        if replicator.admitRequest(for: key.hash, cluster.routing) {
+        if replicator.admitRequest(for: key.hash, cluster.routing), !replicator.resumption.withholdsValues(of: cache) {
             if let found = entries.storedValue(key) {
                 recordRead(key.hash)
                 return VersionedValue(found: found, latestKnownStamp: found.stamp, updateLock: updateLock)

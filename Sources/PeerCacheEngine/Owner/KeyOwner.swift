@@ -56,6 +56,7 @@ package final class KeyOwner: Sendable {
     ///   - intent: Decides only whether a miss needs a load. Its stamps are not compared with the stored value.
     ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
     package func read<Value>(_ hash: UInt64, _ routing: Routing, intent: ReadIntent = .get, lookUp: () -> Value?) -> LocalRead<Value> {
+        guard !replicator.resumption.withholdsValues(of: cache) else { return .refused }
         let admission = replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
         guard admission == .admitted else {
             return admission == .takingOver ? .takingOver : .refused

@@ -44,6 +44,7 @@ extension ReplicaMachine {
     }
 
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
+        recordSeparation(for: status)
         leaseStatus = status
         // The unreachable peers may still be running, and their values should win a later merge. The older group wins a merge, so treat
         // this peer's group as newly founded.
@@ -196,7 +197,7 @@ extension ReplicaMachine {
 
     /// Plans and starts the transfers, after every member has reported its copies.
     private mutating func finish(_ round: Takeover, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
-        if hasJoinedMinority(round) {
+        if mustWaitForMinority(round) {
             restartTakeover(after: configuration.retryAfter, &effects)
             return
         }

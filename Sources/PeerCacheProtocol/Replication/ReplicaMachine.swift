@@ -54,6 +54,13 @@ package struct ReplicaMachine: Sendable {
     /// For each member, the slots whose takeover only has to copy them from it.
     var plannedSources = SortedMap<PeerID, SlotSet>()
 
+    // Minorities.
+    /// The number of members when the lease last lapsed.
+    var sizeAtLapse = 0
+    var separation: Separation?
+    /// Whether this peer has resumed without a majority, and still has to drop values before it serves. The driver updates it.
+    package var isDroppingOldValues = false
+
     // Replicas.
     /// For each member, the slots about which this peer polls it.
     var polls = SortedMap<PeerID, MemberPoll>()
@@ -140,6 +147,7 @@ package struct ReplicaMachine: Sendable {
         case .tick:
             break
         }
+        advanceSeparation()
         sendMissedNotices(&effects)
         advanceTakeover(isEmpty: isEmpty, &effects)
         sendPolls(&effects)
@@ -164,7 +172,7 @@ package struct ReplicaMachine: Sendable {
         // Do not tell a new member that this peer is serving until the member has reported its copies. A member replaces or discards its
         // copy when it learns that the owner is serving. Any writes that only the member has would then be lost.
         let hasReported = !newMembers.contains(requester)
-        let reportedOrigin = leaseStatus == .lapsed ? .zero : origin
+        let reportedOrigin = leaseStatus == .lapsed || isDroppingOldValues ? .zero : origin
         let requesterIndex = placement.index(of: requester)
         var report = SlotReport(origin: reportedOrigin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }

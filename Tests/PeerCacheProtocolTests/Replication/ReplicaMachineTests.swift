@@ -165,6 +165,39 @@ import PeerCacheTestTraits
         #expect(cluster.servedCount(at: 1) == cluster.slots(ownedBy: 1).count)
     }
 
+    @Test func resumedOwnerWaitsUntilEveryMemberHasDroppedItsOldValues() throws {
+        var cluster = try settled(2, copies: [2])
+        cluster.handle(.leaseStatus(.lapsed), at: 1)
+        cluster.handle(.leaseStatus(.heldInIsolation), at: 0)
+        cluster.run()
+        #expect(cluster.servedCount(at: 0) == 0)
+
+        cluster.machines[1].isDroppingOldValues = true
+        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
+        cluster.run()
+        #expect(cluster.servedCount(at: 0) == 0)
+        #expect(cluster.servedCount(at: 1) == 0)
+
+        cluster.machines[1].isDroppingOldValues = false
+        cluster.run(seconds: 2)
+        #expect(cluster.servedCount(at: 0) + cluster.servedCount(at: 1) == Slot.count)
+    }
+
+    @Test func survivorIsAMinorityUntilItsPartnerIsReplaced() throws {
+        var cluster = MachineCluster(peers: 3, copies: [2])
+        try cluster.setPlacement([0, 1])
+        cluster.run()
+        cluster.unresponsive = [0]
+        cluster.handle(.leaseStatus(.lapsed), at: 1)
+        try cluster.setPlacement([1])
+        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
+        cluster.run()
+        #expect(cluster.machines[1].isResumedMinority)
+
+        try cluster.setPlacement([1, 2])
+        #expect(!cluster.machines[1].isResumedMinority)
+    }
+
     @Test func newcomerWaitsForAMinorityWhoseMemberHadSteppedBack() throws {
         var cluster = MachineCluster(peers: 3, copies: [2])
         try cluster.setPlacement([0, 1])

@@ -133,8 +133,16 @@ package struct Freshness: Sendable {
         fault.start <= change.end + Self.replicationTime && change.start <= fault.settledAt
     }
 
+    /// A minority drops its reloadable values when it resumes, which is no sooner than the isolation timeout. Until then, it loads locally.
+    private func mustReload(after fault: Episode, _ change: Call, _ read: Call) -> Bool {
+        guard fault.kind == .longPartition, durability == .reloadable, faultTolerance != .victimsOnly else { return false }
+        guard fault.victims.contains(read.instance), !fault.victims.contains(change.instance) else { return false }
+        let earliestResumption = fault.start + Deployment.isolationTimeout
+        return change.end + recoveryTime < earliestResumption && earliestResumption < read.start && read.end < fault.repairedAt
+    }
+
     private func allowsStaleRead(_ fault: Episode, of change: Call, by read: Call, in history: History) -> Bool {
-        guard faultTolerance != .strict else { return false }
+        guard faultTolerance != .strict, !mustReload(after: fault, change, read) else { return false }
         let isWriterVictim = fault.victims.contains(change.instance)
         let isReaderVictim = fault.victims.contains(read.instance)
         if change.operation.kind == .confirmedInvalidation, fault.kind != .storm {

@@ -23,7 +23,7 @@ final class Deployment: Sendable {
                 throw Unavailable()
             }
             let listed = deployment.running(in: region).filter { !$0.isSeparated && $0.phase != .searching }
-            let visible = asker.isSeparated ? [asker] : listed
+            let visible = asker.isSeparated && region == asker.region ? [asker] : listed
             return visible.map { "127.0.0.1:\($0.port)" }
         }
     }

@@ -206,7 +206,10 @@ struct EpisodePlayer {
     // MARK: Separate clusters
 
     private func separate(_ victim: Instance) async throws {
-        await cutOff([victim], .dropping, for: .seconds(15))
+        // The victim still reaches the other regions.
+        let majority = others(than: [victim]).filter { $0.region == region }
+        deployment.setLinks(between: [victim], and: majority, .dropping)
+        await letFaultLast(for: .seconds(15), without: [victim])
         victim.enter(.separated)
         try await deployment.wait(until: "the victim has resumed alone") { victim.peer?.isAuthoritative == true }
         await recorder.sleep(upTo: .seconds(5))

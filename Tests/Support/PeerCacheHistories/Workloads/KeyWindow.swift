@@ -23,6 +23,13 @@ struct KeyWindow {
         (position + recorder.number(in: 0..<Self.width)) % Self.keyCount
     }
 
+    /// Returns a key that was busy when the latest episode began. A victim is likely to have it, and to have missed its last change.
+    func keyFromLatestEpisodeStart() -> Int {
+        let start = recorder.history.episodes.last?.start ?? recorder.now
+        let position = Int(start.sinceStart / Self.slideInterval)
+        return (position + recorder.number(in: 0..<Self.width)) % Self.keyCount
+    }
+
     /// Mostly returns a busy key, and sometimes one that the window has left behind.
     func keyToRead() -> Int {
         guard recorder.oneIn(4) else { return keyToChange() }

@@ -58,7 +58,12 @@ struct LoadedValues: Workload {
                 await read(cache, on: instance)
             }
         }
-        client.makeCallWhileSeparated = { await changeRow(cache, on: instance) }
+        client.makeCallWhileSeparated = {
+            await changeRow(cache, on: instance)
+            if freshness.faultTolerance != .strict {
+                await get(keys.keyFromLatestEpisodeStart(), cache, on: instance)
+            }
+        }
         client.readAll = {
             for key in keys.usedKeys {
                 await get(key, cache, on: instance)

@@ -82,6 +82,10 @@ struct WrittenValues: Workload {
         let store = makeStore(peer)
         var client = Client { await makeCall(store, on: instance) }
         client.makeCallWhileSeparated = { await overwriteIdleKey(store, on: instance) }
+        if freshness.faultTolerance == .regional {
+            let cache = peer.cache(name, key: Int.self, value: Int.self, options: CacheOptions(acrossRegions: .values))
+            client.makeCallWhileSeparated = { await touchOldValue(in: cache, on: instance) }
+        }
         client.prepare = {
             for key in Self.idleKeys {
                 await set(key, store, on: instance)
@@ -137,6 +141,13 @@ struct WrittenValues: Workload {
         let key = recorder.number(in: Self.idleKeys)
         let call = recorder.beginCall(.init("\(name).set", writeKind, keyCount: store.keyCount.set), key: key, on: instance)
         await recorder.run(call) { try await store.set(key, Self.foreignVersion) }
+    }
+
+    /// Writes a value again that the majority may have changed. If it reached the other region, the reads there would stay stale.
+    private func touchOldValue(in cache: Cache<Int, Int>, on instance: Instance) async {
+        let key = keys.keyFromLatestEpisodeStart()
+        let call = recorder.beginCall(.init("\(name).touch", .write), key: key, on: instance)
+        await recorder.run(call) { _ = try await cache.touch(key, ttl: .hours(1)) }
     }
 
     func violations(in history: History) -> [String] {
