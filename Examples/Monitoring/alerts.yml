@@ -65,6 +65,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost its ownership lease"
           description: "It cannot reach a majority, so calls without a fallback fail. Its admin page names the missing peers, and says when it continues alone."
+      - alert: PeerCacheInDoubt
+        expr: |
+          peercache_in_doubt > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach any discovered peer"
+          description: "A firewall probably blocks the peer port, so it shares no sessions or invalidations. Its log and its admin page name the addresses."
       - alert: PeerCacheTakeoverWaiting
         expr: |
           peercache_takeover_waiting > 0

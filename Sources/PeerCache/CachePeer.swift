@@ -72,6 +72,7 @@ public final class CachePeer: Service, Sendable {
             name: configuration.cluster,
             me: me,
             isObserver: configuration.role == .observer,
+            requiredPeers: configuration.requiredPeers,
             requestTimeout: configuration.requestTimeout,
             valueBytesMax: validated.valueBytesMax,
             valueLimitDescription: configuration.describeValueLimit(validated.valueBytesMax),

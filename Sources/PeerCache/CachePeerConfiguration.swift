@@ -122,6 +122,15 @@ public struct CachePeerConfiguration: Sendable {
     /// mistake itself for a new cluster. A change feed acknowledges no rows while its cluster has fewer members.
     public var minimumPeers: Int?
 
+    /// How many members this peer's cluster must have, 1...65,535. Defaults to 1.
+    ///
+    /// While there are fewer, the peer is not ready and runs no singleton. Claims, sessions and other caches that have
+    /// `throwsIfUnreachable` and no loader throw `.peerUnreachable`, but keep their values. Use more than half of your instances. Discovery
+    /// must list unready instances, and the platform must start this many without waiting for their readiness.
+    ///
+    /// This is independent of ``minimumPeers``, which concerns only strict caches and change feeds.
+    public var requiredPeers = 1
+
     /// How long a strict cache waits for a lost quorum to return, 1 s...24 h. During the wait, reads and writes of the affected keys throw.
     /// After the wait, the cache resets those keys to empty. Reads can then be stale if the lost replicas are still running behind a
     /// network partition. Defaults to nil, which never resets.

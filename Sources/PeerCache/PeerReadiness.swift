@@ -12,6 +12,8 @@ internal import PeerCacheQuorum
 /// A peer is unready while it is disconnected from any member that holds slots. If that member's host has vanished, removing the member
 /// takes ten seconds. A peer is also unready while its strict caches have too few peers, and while it takes over a dead peer's keys. One
 /// peer's death can therefore make all peers unready, so use readiness for startup probes and not to route requests.
+///
+/// A cluster with fewer members than ``CachePeerConfiguration/requiredPeers`` is never ready.
 public struct PeerReadiness: Sendable, Hashable, Codable {
     /// Whether the peer is ready, which is the case if ``reasons`` is empty.
     public var isReady: Bool
@@ -65,6 +67,9 @@ extension CachePeer {
         }
         if routing.view == nil {
             reasons.append("no member list yet")
+        }
+        if let shortage = cluster.peerShortage {
+            reasons.append("\(shortage); the others must start, and be listed in `discovery`, without waiting for readiness")
         }
         for value in everywhereValues.all where value.age == nil {
             reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")

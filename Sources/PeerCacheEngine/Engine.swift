@@ -33,6 +33,7 @@ package final class Engine: Sendable {
     private let nearValidator: NearValidator
     private let nearRenewals: NearRenewalServer
     private let tagForwarder: TagRemovalForwarder
+    private let doubtClearer: DoubtClearer
     private let lostSlots = LostSlotTracker()
     private let loadsMax: Int
 
@@ -106,6 +107,7 @@ package final class Engine: Sendable {
         dependencies = DependencyGraph(cluster: cluster, caches: caches)
         tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
         callers = RemoteCallers(cluster: cluster, caches: caches)
+        doubtClearer = DoubtClearer(cluster: cluster, caches: caches, lease: lease)
         updater = PlacementUpdater(
             cluster: cluster,
             caches: caches,
@@ -168,6 +170,7 @@ package final class Engine: Sendable {
         writes.journal.tick()
         links.activateLinks()
         tagForwarder.tick()
+        doubtClearer.tick()
         tickLocally()
     }
 

@@ -116,6 +116,7 @@ extension GossipMachine {
             return
         }
         postponeSeedDial(dial, atLeast: .zero)
+        recordSeedFailure(at: dial.address, outcome: outcome)
         if outcome == .foreign(.isSelf) {
             handleSelfDial(at: dial.address)
             dialSeeds()

@@ -36,6 +36,9 @@ extension GossipMachine {
         }
 
         updateSeeds(with: addresses)
+        if !failed || !addresses.isEmpty {
+            seeds.updateAll { _, seed in seed.isListed = !addresses.isEmpty }
+        }
         if needsEarlyLookup, let due = resolveAt {
             let delay = random.jittered(Self.resolveEverySearching)
             resolveAt = min(due, now + delay)
@@ -55,6 +58,7 @@ extension GossipMachine {
         let respondedAt = discoveryRespondedAt ?? now
         handleDiscoveryResult([], failed: true)
         discoveryRespondedAt = respondedAt
+        seeds.updateAll { _, seed in seed.isListed = false }
     }
 
     private mutating func updateSeeds(with addresses: [PeerAddress]) {

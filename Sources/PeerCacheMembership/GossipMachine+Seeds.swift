@@ -56,6 +56,9 @@ extension GossipMachine {
             if let responder = seed.lastResponder, members[responder]?.status.isPresent == true {
                 seed.isKnown = true
             }
+            if seed.isKnown {
+                seed.failure = nil
+            }
         }
     }
 
@@ -118,6 +121,7 @@ extension GossipMachine {
     mutating func recordSeedResponse(_ dial: Dial, answeredBy peer: PeerID) {
         guard var seed = seeds[dial.address] else { return }
         seed.lastResponder = peer
+        seed.failure = nil
         seed.backoff = configuration.backoffMin
         seed.dialAt = now
         seeds[dial.address] = seed

@@ -180,6 +180,12 @@ extension GossipMachine {
 
     /// The dial state of an address returned by discovery.
     struct Seed: Sendable {
+        /// A series of failed dials that leave open whether another instance runs at the address.
+        struct Failure: Sendable {
+            var since: Instant
+            var cause: UnreachedAddress.Cause
+        }
+
         var dialAt: Instant
         var backoff: Duration
         /// The address's position in the dial order. It is a hash of this peer's ID and the address, so each peer has a different order.
@@ -192,6 +198,9 @@ extension GossipMachine {
         var lastResponder: PeerID?
         /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false
+        /// Whether discovery still lists the address. Seeds outlast an empty result.
+        var isListed = true
+        var failure: Failure?
     }
 
     /// An address at which something other than a compatible peer of this cluster responded.

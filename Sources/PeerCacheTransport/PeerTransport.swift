@@ -115,6 +115,9 @@ package final class PeerTransport: Sendable {
         return membership?.bootstrapStatus
     }
 
+    /// The discovered addresses that this peer cannot reach. This is empty if it knows another member.
+    package var unreachedAddresses: [UnreachedAddress] { membership?.unreachedAddresses ?? [] }
+
     /// Whether this peer is still searching for its cluster.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
 

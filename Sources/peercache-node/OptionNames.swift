@@ -39,6 +39,7 @@ enum OptionNames {
         ("`advertise`", "--advertise"),
         ("`bind`", "--bind"),
         ("`memory`", "--memory"),
+        ("`requiredPeers`", "--required-peers"),
         ("`otherRegions`", "--other-region"),
         ("`identity.zone`", "--zone"),
     ]

@@ -36,6 +36,7 @@ extension CachePeer {
         if let lapse = engine.replicator.lease.lapse {
             observations[.lease] = .lapsedLease(timeUntilIsolation: lapse.timeUntilIsolation, addresses: lapse.missingVoters.map(address))
         }
+        observations[.discovery] = .inDoubt(about: cluster.unreachedAddresses)
         observations[.takeover] = .waitingTakeover(addresses: engine.replicator.membersAwaitedByTakeover.map(address))
         for cache in engine.caches.all {
             for outlier in cache.keyLoader.loads.outliers {

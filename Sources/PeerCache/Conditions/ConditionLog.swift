@@ -24,6 +24,8 @@ enum ConditionLog {
             "Ownership lease has lapsed, so this peer cannot serve its keys; check that the listed peers are running and reachable"
         case .takeover:
             "Takeover is waiting for other peers; check that they are running and reachable"
+        case .discovery:
+            "Cannot reach any discovered peer, so loaded values are kept for at most 5 s; check the peer port and `discovery`"
         case .loads:
             "Peer has failing or slow loads while other peers' loads succeed; check its database connection, pool and release"
         }
@@ -39,6 +41,8 @@ enum ConditionLog {
             "Ownership lease is held again"
         case .takeover:
             "Takeover is no longer waiting"
+        case .discovery:
+            "This peer has joined other peers, or discovery no longer lists any"
         case .loads:
             "Peer's loads no longer differ from those of other peers"
         }

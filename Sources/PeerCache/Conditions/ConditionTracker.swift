@@ -11,6 +11,7 @@ struct ConditionTracker: Sendable {
         case process
         case lease
         case takeover
+        case discovery
         case peer(PeerID)
         /// The loads that run on a peer, which may be this one.
         case loads(PeerID)
@@ -19,7 +20,7 @@ struct ConditionTracker: Sendable {
             switch self {
             case .peer(let id), .loads(let id):
                 id
-            case .process, .lease, .takeover:
+            case .process, .lease, .takeover, .discovery:
                 nil
             }
         }
@@ -29,6 +30,8 @@ struct ConditionTracker: Sendable {
         let condition: Condition
         /// For how long the condition must be observed before it is active.
         var persistence = TimeSpan.seconds(1)
+        /// Whether the warning is repeated for as long as the condition lasts.
+        var repeatsWarning = false
     }
 
     enum Event: Equatable {
@@ -76,7 +79,8 @@ struct ConditionTracker: Sendable {
             if episode.stage == .pending, episode.observedTime >= observation.persistence {
                 episode.stage = .unlogged
             }
-            if episode.stage == .unlogged, !recentWarnings.contains(subject) {
+            let needsWarning = episode.stage == .unlogged || (episode.stage == .logged && observation.repeatsWarning)
+            if needsWarning, !recentWarnings.contains(subject) {
                 episode.stage = .logged
                 recentWarnings[subject] = now
                 events.append(.began(subject, episode.condition))

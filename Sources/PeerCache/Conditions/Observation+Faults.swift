@@ -13,6 +13,8 @@ extension ConditionTracker.Observation {
     private static let poolDelayFactor = 2
     /// Every takeover waits while the other members compute the new placement, which is slow on a busy machine.
     private static let takeoverPersistence = TimeSpan.seconds(2)
+    /// Instances that start together do not listen at the same moment.
+    private static let doubtPersistence = TimeSpan.seconds(3)
 
     static func sickPeer(_ health: PeerHealth, address: String) -> Self? {
         let reason: String
@@ -55,6 +57,21 @@ extension ConditionTracker.Observation {
 
     static func loadOutlier(_ problem: LoadHistory.Problem, cache: String, address: String) -> Self {
         Self(condition: Condition(.loadOutlier, addresses: [address], reason: "its loads of \(cache) are \(problem.rawValue)"))
+    }
+
+    static func inDoubt(about unreached: [UnreachedAddress]) -> Self? {
+        guard let first = unreached.first else { return nil }
+        let reason =
+            switch first.cause {
+            case .timedOut:
+                "connections to \(first.address) time out, so a firewall probably drops them, or that machine is gone"
+            case .refused:
+                "connections to \(first.address) are refused, so no peer listens on that address and port, or a firewall rejects them"
+            case .foreign(let mismatch):
+                "\(first.address) cannot be joined: \(mismatch.advice)"
+            }
+        let condition = Condition(.inDoubt, addresses: unreached.map(\.address.description), reason: reason)
+        return Self(condition: condition, persistence: doubtPersistence, repeatsWarning: true)
     }
 
     static func waitingTakeover(addresses: [String]) -> Self? {

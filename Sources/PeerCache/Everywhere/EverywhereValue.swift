@@ -162,7 +162,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Advances the state machine and performs its effects. Called ten times per second and after every change.
     func step() {
         fallBackIfLocalLoadHangs()
+        let refreshIntervalMax: TimeSpan? = cluster.isInDoubt ? DoubtClearer.interval : nil
         let (effects, obsoleteTasks) = state.withLock { state in
+            state.machine.refreshIntervalMax = refreshIntervalMax
             let effects = advanceMachine(in: &state)
             return (effects, state.takeObsoleteTasks())
         }

@@ -14,7 +14,7 @@ extension CachePeerConfiguration {
     private static let identityTextBytesMax = 64
     private static let portMax = Int(UInt16.max)
     private static let transferRateRange = (64 * 1024)...(16 * gibibyte)
-    private static let minimumPeersRange = 1...65_535
+    private static let peerCountRange = 1...65_535
 
     private static let requestTimeoutMin = Duration.milliseconds(10)
     private static let requestTimeoutMax = Duration.seconds(60)
@@ -183,12 +183,18 @@ extension CachePeerConfiguration {
             advice: "use \(rates.lowerBound) bytes...\(describeSize(rates.upperBound)), for example .megabytes(32)"
         )
 
+        try check(
+            Self.peerCountRange.contains(requiredPeers),
+            property: "requiredPeers",
+            value: requiredPeers,
+            advice: "use \(Self.peerCountRange)"
+        )
         if let minimumPeers {
             try check(
-                Self.minimumPeersRange.contains(minimumPeers),
+                Self.peerCountRange.contains(minimumPeers),
                 property: "minimumPeers",
                 value: minimumPeers,
-                advice: "use \(Self.minimumPeersRange), or nil"
+                advice: "use \(Self.peerCountRange), or nil"
             )
         }
         if let strictResetAfter {

@@ -7,6 +7,7 @@ package struct Condition: Codable, Sendable, Hashable {
         package static let lapsedLease = Kind(rawValue: "lapsedLease")
         package static let waitingTakeover = Kind(rawValue: "waitingTakeover")
         package static let loadOutlier = Kind(rawValue: "loadOutlier")
+        package static let inDoubt = Kind(rawValue: "inDoubt")
 
         package let rawValue: String
 

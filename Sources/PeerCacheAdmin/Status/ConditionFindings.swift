@@ -7,7 +7,7 @@ extension ClusterStatus {
     }
 
     var conditionFindings: [Finding] {
-        [lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers].compactMap { $0 }
+        [peersInDoubt, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers].compactMap { $0 }
     }
 
     var hasLapsedLease: Bool { !reports(of: .lapsedLease).isEmpty }
@@ -69,6 +69,16 @@ extension ClusterStatus {
             title: title(for: reports, singular: "has lost its ownership lease", plural: "peers have lost their ownership leases"),
             detail: "Calls without a fallback fail. \(reasons(in: reports))",
             remedy: "Restart \(Finding.list(addresses(in: reports))), or repair the network."
+        )
+    }
+
+    private var peersInDoubt: Finding? {
+        let reports = reports(of: .inDoubt)
+        guard !reports.isEmpty else { return nil }
+        return .wrong(
+            title: title(for: reports, singular: "cannot reach any discovered peer", plural: "peers cannot reach any discovered peer"),
+            detail: "Loaded values are kept for at most 5 s, and confirmed invalidations fail. \(reasons(in: reports))",
+            remedy: "Make \(Finding.list(addresses(in: reports))) reachable, or correct the discovery."
         )
     }
 

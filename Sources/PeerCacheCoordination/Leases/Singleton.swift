@@ -126,6 +126,7 @@ public struct Singleton: Service, Sendable {
     /// How long the other instance has been unresponsive. It is nil unless this peer has lost its majority in a cluster of
     /// two, and may run the work without storing a lease.
     private var timeAlone: TimeSpan? {
+        guard cluster.requiredPeers == 1 else { return nil }
         guard !settings.requiresMajority, let partner = peer.engine.replicator.lease.lostPartner else { return nil }
         // A replacement for the lost instance can store the lease if it owns the key.
         let owner = cluster.routing.owner(records.untyped.descriptor.hash(Array(name.utf8)))

@@ -48,6 +48,10 @@ extension Invalidator {
             throw error
         }
         try await derivedValues.confirmRemovalOfDerivedValues(of: change)
+        // This check comes last, so that this peer drops its own values in any case.
+        if let unreached = cluster.unreachedAddresses.first {
+            throw cache.unconfirmedError(because: "discovery lists \(unreached.address), which this peer cannot reach", in: cluster)
+        }
     }
 
     /// Writes a removal to the tier, because a member acknowledges even if it could only queue that write.

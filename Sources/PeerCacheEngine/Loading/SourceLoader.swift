@@ -33,6 +33,9 @@ package final class SourceLoader: Sendable {
         cache.hasLoader || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
     }
 
+    /// Whether the ``DoubtClearer`` covers this cache. One `getOrLoad` must not cost a cache-only cache its other values.
+    var isClearedInDoubt: Bool { cache.failure == nil && isReloadable && !cache.isDeclaredCacheOnly }
+
     /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
     func canLoad(_ lease: Stamp) -> Bool {
         cache.hasLoader || loads.canGrantLease(lease)

@@ -34,6 +34,8 @@ package struct EverywhereMachine: Sendable {
     /// The hash of the value's name. It seeds the ranking, so that different values have different leaders.
     private let seed: UInt64
     private let refreshInterval: TimeSpan
+    /// A temporary upper limit for the refresh interval.
+    package var refreshIntervalMax: TimeSpan?
     /// The stamp of the newest value that this instance has, or zero if it has none.
     package private(set) var latestStamp = Stamp.zero
     /// The stamp of the value that readers see. It differs from ``latestStamp`` only during a deploy that changes the type's fields.
@@ -194,7 +196,8 @@ package struct EverywhereMachine: Sendable {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
         let fallbackDelay = Self.leaderFallbackDelay * position
         if hasValue {
-            let leaderDueAt = latestStamp.time + refreshInterval
+            let interval = min(refreshInterval, refreshIntervalMax ?? refreshInterval)
+            let leaderDueAt = latestStamp.time + interval
             return leaderDueAt + fallbackDelay <= now.reading.time
         }
 

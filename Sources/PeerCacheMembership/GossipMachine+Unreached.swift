@@ -1,0 +1,62 @@
+internal import PeerCacheCore
+
+/// Decides whether a lone peer has reason to doubt that it is the only instance (`membership.md, "Peers in doubt"`).
+extension GossipMachine {
+    /// How long dials may fail after the search has ended. Discovery lists a successor before it listens, and a lost machine for a while.
+    private static let unreachedGrace = Duration.seconds(20)
+
+    /// The discovered addresses that keep failing for no known reason. This is empty if another member is present.
+    package var unreachedAddresses: [UnreachedAddress] {
+        guard !configuration.isObserver, !configuration.expectsOtherClustersInDiscovery, !hasOtherPresentMember else { return [] }
+        var unreached: [UnreachedAddress] = []
+        for (address, seed) in seeds where seed.isListed && !seed.isKnown {
+            guard let failure = seed.failure else { continue }
+            let isLasting = failure.since < searchEndsAt || now - failure.since >= Self.unreachedGrace
+            if isLasting {
+                unreached.append(UnreachedAddress(address: address, cause: failure.cause))
+            }
+        }
+        return unreached
+    }
+
+    private var hasOtherPresentMember: Bool { members.values.contains(where: isOtherPresentMember) }
+
+    /// Records a failed dial, if its address is a seed. O(members).
+    mutating func recordSeedFailure(at address: PeerAddress, outcome: ConnectionOutcome) {
+        guard var seed = seeds[address], !seed.isKnown else { return }
+        guard let cause = Self.cause(of: outcome, at: address), !hasLastMemberExited(at: address, seed) else {
+            seeds.change(address) { $0.failure = nil }
+            return
+        }
+        seed.failure = Seed.Failure(since: seed.failure?.since ?? now, cause: cause)
+        seeds[address] = seed
+
+        // A cluster's lookups are rare, so a survivor would not notice in time that the address is no longer listed.
+        if hadContact, !hasOtherPresentMember, let due = resolveAt {
+            resolveAt = min(due, now + configuration.resolveEveryAlone)
+        }
+    }
+
+    /// Returns `nil` if the outcome shows that no other instance of this cluster runs at the address.
+    private static func cause(of outcome: ConnectionOutcome, at address: PeerAddress) -> UnreachedAddress.Cause? {
+        switch outcome {
+        case .established, .foreign(.isSelf), .foreign(.cluster), .foreign(.region):
+            return nil
+        case .foreign(let reason):
+            return .foreign(reason)
+        case .timedOut:
+            return .timedOut
+        case .refused, .resetByPeer, .closedByPeer:
+            // Between machines, a refusal may come from a firewall.
+            let isLoopback = address.host.hasPrefix("127.") || address.host == "::1" || address.host == "localhost"
+            return isLoopback ? nil : .refused
+        }
+    }
+
+    /// Whether the latest member at the address has left, or is confirmed to have crashed.
+    private func hasLastMemberExited(at address: PeerAddress, _ seed: Seed) -> Bool {
+        let occupants = members.values.filter { $0.record.address == address || $0.record.id == seed.lastResponder }
+        guard let latest = occupants.max(by: { $0.record.started < $1.record.started }) else { return false }
+        return latest.status == .left || latest.cause == .crashed
+    }
+}
