@@ -32,6 +32,7 @@ class Record:
 class Instance:
     def __init__(self, command: list[str], host: int, files: Path) -> None:
         self.host = host
+        self.log_file = files.with_suffix(".log")
         self.started_at = time.monotonic()
         # Only the calls of healthy instances are judged.
         self.is_healthy = True
@@ -41,7 +42,7 @@ class Instance:
         self._answers_before: dict[str, int] = {}
 
         output = files.with_suffix(".records")
-        with output.open("w") as records, files.with_suffix(".log").open("w") as log:
+        with output.open("w") as records, self.log_file.open("w") as log:
             # With a session of its own, the process is scheduled like a separate container.
             self.process = subprocess.Popen(
                 command, cwd=files.parent, stdin=subprocess.PIPE, stdout=records, stderr=log, bufsize=0, start_new_session=True

@@ -9,10 +9,11 @@ from pathlib import Path
 from instance import ScenarioError
 from report import Report
 
+from .isolation import play_isolated
 from .orchestrator import Orchestrator
 from .pod import Pod
 from .sequences import boot
-from .settings import Settings
+from .settings import RedisRole, Settings
 from .subnet import Subnet
 from .verdict import FAILED_SECONDS_MAX, judge
 
@@ -35,8 +36,11 @@ class Deployment:
         platform = Orchestrator(program, folder, network, self.settings, interrupted)
         try:
             platform.open()
-            self.sequence(platform, boot(platform, self.size))
-            judge(platform, self.failed_seconds_max)
+            if self.settings.is_isolated and self.settings.redis is not RedisRole.YARDSTICK:
+                play_isolated(platform, self.size)
+            else:
+                self.sequence(platform, boot(platform, self.size))
+                judge(platform, self.failed_seconds_max)
         except (OSError, ValueError, ScenarioError, subprocess.CalledProcessError) as error:
             platform.report.problems.append(f"could not run: {error}")
         finally:

@@ -27,7 +27,7 @@ def boot(platform: Orchestrator, size: int) -> list[Pod]:
     pods = platform.create(size)
     platform.await_traffic(pods)
     instances = platform.serving()
-    members = 1 if settings.is_isolated or settings.redis is RedisRole.YARDSTICK else size
+    members = 1 if settings.redis is RedisRole.YARDSTICK else size
     platform.require("cluster", lambda: all(instance.ask("status") == f"true {members}" for instance in instances))
 
     instances[0].send("fill", settings.ballast_keys, settings.ballast_value_bytes)

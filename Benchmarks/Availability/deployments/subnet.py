@@ -26,6 +26,9 @@ class Subnet(Namespaces):
         """Isolated hosts reach the gateway, but not each other."""
         self._configure(self._switch, f"link set host{host} type bridge_slave isolated on")
 
+    def end_isolation(self, host: int) -> None:
+        self._configure(self._switch, f"link set host{host} type bridge_slave isolated off")
+
     def block_gateway_port(self, port: int) -> None:
         rule = f"tcp dport {port} reject with tcp reset"
         self._gateway_nft(f"table ip fault {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}")

@@ -53,8 +53,14 @@ class Users:
         draft.write_text(" ".join(map(str, self._versions)))
         draft.replace(self._folder / "database")
 
-    def send(self, kind: str, key: str, version: int = 0) -> Call:
-        serving = self._serving()
+    def change_row(self, row: int) -> int:
+        """Returns the row's new version."""
+        self._versions[row] += 1
+        self.write_database()
+        return self._versions[row]
+
+    def send(self, kind: str, key: str, version: int = 0, to: Instance | None = None) -> Call:
+        serving = [to] if to else self._serving()
         if not serving:
             raise ScenarioError("no instance is serving")
         call = Call(kind, key, time.monotonic(), version)
@@ -84,9 +90,7 @@ class Users:
             case "recheck":
                 return self.send("check", random.choice(self.logged_out[-RECENT_SESSIONS:]))
             case "invalidate":
-                self._versions[row] += 1
-                self.write_database()
-                return self.send("invalidate", str(row), self._versions[row])
+                return self.send("invalidate", str(row), self.change_row(row))
             case _:
                 return self.send(action, str(row))
 

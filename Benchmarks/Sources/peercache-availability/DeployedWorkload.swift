@@ -1,4 +1,6 @@
 import PeerCache
+import PeerCacheCoordination
+import Synchronization
 
 /// The caches of a ``DeployedService``, and the calls that the script can make on them.
 struct DeployedWorkload: Sendable {
@@ -7,15 +9,19 @@ struct DeployedWorkload: Sendable {
     private static let databaseFile = "database"
     private static let queryTime = Duration.milliseconds(5)
     private static let sessionTTL = Duration.seconds(3_600)
+    private static let claimDuration = Duration.seconds(3_600)
+    private static let singletonTrialTime = Duration.seconds(3)
     private static let fillBatchSize = 100
     /// The ballast's loader returns this value, which shows that the original entry was lost.
     private static let reloadedBallast = "reloaded"
 
+    private let peer: CachePeer
     private let rows: Cache<Int, Int>
     private let ballast: Cache<Int, String>
     private let sessions: SessionStore
 
     init(peer: CachePeer) {
+        self.peer = peer
         rows = peer.cache("rows", key: Int.self, value: Int.self) { row in try await Self.queryVersion(of: row) }
         ballast = peer.cache("ballast", key: Int.self, value: String.self) { _ in Self.reloadedBallast }
         sessions = SessionStore(peer, options: .sessions(ttl: Self.sessionTTL))
@@ -46,6 +52,14 @@ struct DeployedWorkload: Sendable {
             return "\(version)"
         case ("invalidate", let row?):
             await rows.invalidate(row)
+        case ("confirm", let row?):
+            try await rows.invalidateConfirmed(row)
+        case ("claim", _):
+            let isGranted = try await peer.claim(key, for: Self.claimDuration)
+            return isGranted ? "granted" : "refused"
+        case ("singleton", _):
+            let hasRun = try await trySingleton(named: key)
+            return hasRun ? "ran" : "idle"
         case ("uncached", let row?):
             _ = try await Self.queryVersion(of: row)
         case ("sample", let index?):
@@ -55,6 +69,19 @@ struct DeployedWorkload: Sendable {
             throw ServiceError(description: "The call is unknown or has the wrong key.")
         }
         return Self.done
+    }
+
+    /// Competes for a singleton briefly, and returns whether its work has started.
+    private func trySingleton(named name: String) async throws -> Bool {
+        let hasRun = Atomic(false)
+        let singleton = peer.singleton(name) { _ in
+            hasRun.store(true, ordering: .relaxed)
+            try await Task.sleep(for: Self.singletonTrialTime)
+        }
+        let competition = Task { try await singleton.run() }
+        defer { competition.cancel() }
+        try await Task.sleep(for: Self.singletonTrialTime)
+        return hasRun.load(ordering: .relaxed)
     }
 
     func fillBallast(count: Int, valueBytes: Int) async throws {
