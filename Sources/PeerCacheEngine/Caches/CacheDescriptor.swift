@@ -113,6 +113,9 @@ package final class CacheDescriptor: Sendable {
         return throwsIfUnreachable || types.hostOptions?.requiresTier == true
     }
 
+    /// Whether the options say that the values cannot be loaded again, as for sessions, claims and the leases of singletons.
+    var isDeclaredCacheOnly: Bool { !hasLoader && (throwsIfUnreachable || types.hostOptions?.requiresTier == true) }
+
     /// Whether the loader or the backing store may have a value that no peer has.
     var hasDataSource: Bool { hasLoader || hasBackingStore }
 

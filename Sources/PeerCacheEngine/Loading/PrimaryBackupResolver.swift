@@ -64,6 +64,10 @@ final class PrimaryBackupResolver: MissResolver {
         guard replicator.isServing(key.hash) || sourceLoader.canLoad(lease.stamp) else { return .notServing }
         let tierResult = await readThrough(key, lease)
         if case .found(let found) = tierResult {
+            // The cache is reloadable even if the tier has answered every `getOrLoad` so far.
+            if !cache.isDeclaredCacheOnly, sourceLoader.canLoad(lease.stamp) {
+                entries.hasStoredLoadedValue.store(true, ordering: .relaxed)
+            }
             return .value(found)
         }
 
@@ -161,6 +165,10 @@ final class PrimaryBackupResolver: MissResolver {
     func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> TierResult {
         // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let backingStore, lease.replaced == .zero else { return .skipped }
+        // The tier's value may be older than a peer in doubt allows.
+        if cluster.isInDoubt, sourceLoader.isClearedInDoubt {
+            return .skipped
+        }
         let unanswered: TierResult = cache.requiresTier ? .unavailable : .skipped
         guard replicator.isServing(key.hash) else { return unanswered }
         switch await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp) {
