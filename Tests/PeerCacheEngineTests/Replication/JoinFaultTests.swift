@@ -379,6 +379,86 @@ import PeerCacheTestTraits
         }
     }
 
+    enum Removal: CaseIterable {
+        case keys
+        case tag
+        case all
+
+        func run(on cache: Cache<Int, Int>) async throws {
+            switch self {
+            case .keys:
+                try await cache.removeMany(JoinFaultTests.rowKeys)
+            case .tag:
+                try await cache.removeAll(tagged: "user")
+            case .all:
+                try await cache.removeAll()
+            }
+        }
+    }
+
+    private static func logIn(at peer: CachePeer) async throws {
+        for key in rowKeys {
+            try await sessions(peer).set(key, 1, tags: ["user"])
+        }
+    }
+
+    /// Returns how many sessions each peer reads, once no removal is pending.
+    private static func sessionCounts(at peers: [CachePeer]) async throws -> [Int] {
+        try await ClusterClock.sleep(for: .seconds(1))
+        try await eventually("no removal is pending") { peers.allSatisfy { $0.engine.pendingRemovals.isIdle } }
+        var counts: [Int] = []
+        for peer in peers {
+            let found = try await sessions(peer).getMany(rowKeys)
+            counts.append(found.count)
+        }
+        return counts
+    }
+
+    @Test(arguments: Removal.allCases, Side.allCases)
+    func removalWinsAgainstLaterWriteOfOtherSide(removal: Removal, slowSide: Side) async throws {
+        try await withSeparatePeers(slowSide: slowSide, prepare: { _ = Self.sessions($0) }) { slow, fast, merge in
+            try await removal.run(on: Self.sessions(slow))
+            try await Self.logIn(at: fast)
+
+            try await merge()
+            #expect(try await Self.sessionCounts(at: [slow, fast]) == [0, 0])
+            try await Self.logIn(at: fast)
+            #expect(try await Self.sessionCounts(at: [slow, fast]) == [Self.rowKeys.count, Self.rowKeys.count])
+        }
+    }
+
+    @Test(arguments: [Removal.tag, .all]) func removalFromBeforeLonePeerStartedSparesItsValues(removal: Removal) async throws {
+        try await withCluster(of: 1) { peers in
+            try await removal.run(on: Self.sessions(peers[0]))
+            try await ClusterClock.sleep(for: .seconds(20))
+            try await withStartingPeer(joining: peers, discoveryFails: false, prepare: { _ = Self.sessions($0) }) { lone, merge in
+                try await Self.logIn(at: lone)
+
+                try await merge()
+                #expect(try await Self.sessionCounts(at: peers) == [Self.rowKeys.count])
+            }
+        }
+    }
+
+    @Test func logoutSurvivesRestartOfPeerWhoseClockIsAhead() async throws {
+        func register(_ peer: CachePeer) {
+            _ = Self.sessions(peer)
+        }
+        try await withCluster(of: 2) { peers in
+            register(peers[1])
+            try await Self.logIn(at: peers[0])
+            let clock = ClusterClock(wall: { ClusterClock.wallNow + TimeSpan.seconds(60) })
+            try await withStartingPeer(joining: peers, discoveryFails: false, clock: clock, prepare: register) { ahead, merge in
+                let firstID = ahead.cluster.me
+                try await Self.sessions(ahead).removeMany(Self.rowKeys.dropFirst())
+
+                try await merge()
+                try #require(ahead.cluster.me != firstID)
+                #expect(try await Self.sessionCounts(at: [ahead, peers[0]]) == [1, 1])
+            }
+        }
+    }
+
     @Test func deployRepeatsNoInvalidation() async throws {
         @Sendable func rows(_ peer: CachePeer) -> Cache<Int, Int> {
             peer.cache("rows", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) { _ in 0 }

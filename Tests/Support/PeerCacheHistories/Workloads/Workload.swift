@@ -47,6 +47,8 @@ extension Scenario {
             [Stampedes(recorder)]
         case .writtenValues:
             [WrittenValues.ordinary(copies: copies, recorder)]
+        case .sessions where episodes.contains(where: \.separatesVictim):
+            [WrittenValues.sessions(named: "sessions", recorder), SeparatedLogouts(recorder)]
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
         case .strictValues:

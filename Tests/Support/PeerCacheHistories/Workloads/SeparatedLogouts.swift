@@ -1,0 +1,86 @@
+import PeerCache
+import PeerCacheCore
+
+/// While an instance is separated, each side logs out the sessions that the other side keeps touching. No logout may be undone.
+final class SeparatedLogouts: Workload {
+    private static let removedByEstablishedSide = 0..<12
+    private static let removedByYoungerSide = 12..<24
+    private static let keys = 0..<24
+
+    private struct State {
+        /// The first acknowledged logout of each key.
+        var logouts: [Int: Recorder.CallIndex] = [:]
+        /// The reads that found a session after the last episode.
+        var hits: [Recorder.CallIndex] = []
+    }
+
+    private let recorder: Recorder
+    private let state = Lock(State())
+
+    init(_ recorder: Recorder) {
+        self.recorder = recorder
+    }
+
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
+        let cache = peer.cache("logins", key: Int.self, value: Int.self, options: .sessions(ttl: .hours(1)))
+        var client = Client { [self] in
+            guard isOnEstablishedSide(instance) else { return }
+            await makeCall(cache, removing: Self.removedByEstablishedSide, on: instance)
+        }
+        client.makeCallWhileSeparated = { [self] in await makeCall(cache, removing: Self.removedByYoungerSide, on: instance) }
+        client.prepare = { [self] in
+            for key in Self.keys {
+                let call = recorder.beginCall(.init("logins.set", .write), key: key, on: instance)
+                await recorder.run(call) { try await cache.set(key, key) }
+            }
+        }
+        client.readAll = { [self] in
+            for key in Self.keys {
+                await read(key, cache, on: instance)
+            }
+        }
+        return client
+    }
+
+    private func isOnEstablishedSide(_ instance: Instance) -> Bool {
+        guard let episode = recorder.history.episodes.last else { return false }
+        return episode.kind.separatesVictim && episode.repairedAt == .never && !episode.victims.contains(instance.number)
+    }
+
+    private func makeCall(_ cache: Cache<Int, Int>, removing removedKeys: Range<Int>, on instance: Instance) async {
+        let key = recorder.number(in: Self.keys)
+        if removedKeys.contains(key) {
+            await logOut(key, cache, on: instance)
+        } else {
+            let call = recorder.beginCall(.init("logins.touch", .write), key: key, on: instance)
+            await recorder.run(call) { try await cache.touch(key) != nil }
+        }
+    }
+
+    /// Each key is removed only once, because a repetition would hide a logout that the merge has undone.
+    private func logOut(_ key: Int, _ cache: Cache<Int, Int>, on instance: Instance) async {
+        guard state.withLock({ $0.logouts[key] == nil }) else { return }
+        let call = recorder.beginCall(.init("logins.remove", .write), key: key, on: instance)
+        await recorder.run(call) {
+            try await cache.remove(key)
+            self.state.withLock { $0.logouts[key] = call }
+        }
+    }
+
+    private func read(_ key: Int, _ cache: Cache<Int, Int>, on instance: Instance) async {
+        let call = recorder.beginCall(.init("logins.get", .read), key: key, on: instance)
+        let isFound = await recorder.run(call) { try await cache.get(key) != nil }
+        if isFound == true {
+            state.withLock { $0.hits.append(call) }
+        }
+    }
+
+    func violations(in history: History) -> [String] {
+        let state = state.withLock { $0 }
+        return state.hits.compactMap { hit -> String? in
+            let read = history.calls[hit]
+            guard let logout = state.logouts[read.key] else { return nil }
+            return "A merge undid a logout: \(history.calls[logout]). The session was read afterwards: \(read)"
+        }
+    }
+}
