@@ -9,6 +9,8 @@ package final class BulkRemover: Sendable {
     private let pendingRemovals: PendingRemovals
     private let tagForwarder: TagRemovalForwarder
     let backingStore: (any BackingStore)?
+    private let missed = Lock(MissedRemovals())
+    private let registeredAt = ClusterClock.monotonicNow
 
     init(
         cluster: Cluster,
@@ -113,6 +115,53 @@ package final class BulkRemover: Sendable {
             return await attempt.sendRemoval(of: tags, from: cache, scope, to: member.id, in: region)
         }
         return try await removal.run()
+    }
+}
+
+// MARK: Missed removals
+
+extension BulkRemover {
+    /// Applies a clear that another member has reported.
+    func catchUp(withClearUpTo stamp: Stamp) {
+        if stamp > store.clearWatermark(cache.index), mayFollowRegistration(stamp.clock) {
+            let learnedAt = cluster.makeStamp(above: .zero)
+            missed.withLock { $0.recordClear(learnedAt: learnedAt) }
+        }
+        clearLocally(upTo: stamp)
+    }
+
+    /// Applies tag removals that another member has passed on.
+    func catchUp(with records: [TagRemovalRecord]) {
+        let log = store.tagLog
+        let discardedClock = log.discardedClock(in: cache.index)
+        let unknown = records.filter { record in
+            guard record.clock > discardedClock, mayFollowRegistration(record.clock) else { return false }
+            return !log.isRemoved(ValueTags([record.tag]), in: cache.index, clock: record.clock)
+        }
+        if !unknown.isEmpty {
+            let learnedAt = cluster.makeStamp(above: .zero)
+            missed.withLock { $0.record(unknown.map(\.tag), learnedAt: learnedAt) }
+        }
+        removeLocally(records)
+    }
+
+    /// A removal from before this process had the cache precedes all of its writes, so it does not count as missed.
+    private func mayFollowRegistration(_ removal: ClockReading) -> Bool {
+        let age: TimeSpan = ClusterClock.monotonicNow - registeredAt
+        return removal.later(by: ClusterTime.offsetMax) >= cluster.clock.reading().earlier(by: age)
+    }
+
+    /// Removes the values that this peer wrote without knowing of a removal. If it has missed any, this takes O(entries in the store).
+    func applyMissedRemovals() {
+        let removals = missed.withLock { exchange(&$0, with: MissedRemovals()) }
+        guard !removals.isEmpty else { return }
+        let now = cluster.clock.tick()
+        for slot in Slot.all {
+            let overruled = store.overruleValues(of: cache.index, in: slot, now: now) { stamp, tags in removals.covers(stamp, tags: tags) }
+            guard !overruled.isEmpty else { continue }
+            coherence.repaired(slot)
+            pendingRemovals.propagateRemoval(of: overruled)
+        }
     }
 }
 

@@ -45,7 +45,7 @@ final class InvalidationLog: Sendable {
     private let state = Lock(State())
     private let cluster: Cluster
     private let caches: CacheRegistry
-    private let pendingRemovals: PendingRemovals
+    let pendingRemovals: PendingRemovals
     private let bytesPerGeneration: Int
 
     init(cluster: Cluster, caches: CacheRegistry, pendingRemovals: PendingRemovals, bytesMax: Int) {

@@ -117,6 +117,23 @@ package final class PendingRemovals: Sendable {
         }
     }
 
+    /// Repeats the removals of a merge at the keys' owners, which pass them on to the replicas, the near caches and the tier.
+    func propagateRemoval(of values: [OverruledValue]) {
+        for value in values {
+            // An owner ignores a removal unless it is newer than the tombstone.
+            enqueueIfRoom(removalOf: value.key, at: value.tombstoneStamp.successor)
+        }
+    }
+
+    /// Queues a removal that spares the writes above `stamp`. It leaves half of the memory free, because an overflow drops journal replays.
+    func enqueueIfRoom(removalOf key: OwnedKey, at stamp: Stamp) {
+        guard state.withLock({ $0.bytes < bytesMax / 2 }) else {
+            cluster.counters.add(.journalOverflows)
+            return
+        }
+        enqueue(.older(key, than: stamp.successor))
+    }
+
     /// Frees memory without clearing a cache. The replays of invalidated keys stay, because their fences last only while they are pending.
     private func dropReplaysOfPlainWrites(_ number: UInt64, _ state: inout State) {
         let cachesByIndex = caches.byIndex

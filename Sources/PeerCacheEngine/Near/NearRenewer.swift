@@ -163,7 +163,7 @@ package final class NearRenewer: Sendable {
         cache.entries.store.removeTags(missed.filter { $0.clock <= discardedClock }, in: cache.index)
         let new = missed.filter { $0.clock > discardedClock }
         if !new.isEmpty {
-            cache.bulkRemover.removeLocally(new)
+            cache.bulkRemover.catchUp(with: new)
         }
     }
 

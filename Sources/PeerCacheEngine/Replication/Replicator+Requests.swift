@@ -25,7 +25,11 @@ extension Replicator {
         let response = await cluster.call(other, message, timeout: Self.transferTimeout)
         switch response {
         case .body(let report):
-            return report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
+            let result = report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
+            if case .reported(let slotReport) = result {
+                applyMissedRemovals(after: slotReport, by: other)
+            }
+            return result
         case .notOwner:
             return .placementMismatch
         default:
@@ -36,7 +40,7 @@ extension Replicator {
     /// Applies a `removeAll` that another peer has reported, in case this peer missed it.
     package func clear(_ cacheName: UnsafeRawBufferPointer, upTo watermark: Stamp) {
         if cluster.clock.accepts(watermark), let cache = caches[cacheName] {
-            cache.bulkRemover.clearLocally(upTo: watermark)
+            cache.bulkRemover.catchUp(withClearUpTo: watermark)
         }
     }
 
@@ -100,9 +104,11 @@ extension Replicator {
             guard cluster.routing.digest == placement else { return nil }
             modes = state.machine.batchModes(of: call)
             let exchange = makeSlotExchange(under: state.machine.futurePlacement(of: call), without: postponed)
-            return batch.withUnsafeReadableBytes { exchange.apply($0, request: pull, modes: modes, held: held) }
+            let unseen = state.machine.unseenRemovals(of: call)
+            return batch.withUnsafeReadableBytes { exchange.apply($0, request: pull, modes: modes, held: held, unseenRemovals: unseen) }
         }
         guard let applied else { return .placementMismatch }
+        invalidationLog.pendingRemovals.propagateRemoval(of: applied.overruled)
 
         // Invalidate near-cache entries for merged slots. Nothing else would, because a merge changes values but not their owner.
         let merged = pull.slots.filter { modes[$0]?.isDiverged == true }

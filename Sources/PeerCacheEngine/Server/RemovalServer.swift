@@ -80,7 +80,7 @@ struct RemovalServer: Sendable {
     }
 
     private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {
-        cache.bulkRemover.removeLocally(records.filter { $0.tag != .wildcard })
+        cache.bulkRemover.catchUp(with: records.filter { $0.tag != .wildcard })
         guard let missed = records.first(where: { $0.tag == .wildcard }) else { return }
         store.removeAllTaggedValues(in: cache.index, through: missed.clock)
         cache.nearCache.near.markPossiblyStale(cache: cache.index.value)

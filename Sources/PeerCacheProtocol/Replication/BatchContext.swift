@@ -8,6 +8,8 @@ struct BatchEntry {
 
     /// A copy of the key that outlives the batch.
     var ownedKey: OwnedKey { OwnedKey(cache: id.cache, bytes: Array(entry.key)) }
+
+    var isRemoval: Bool { entry.kind == .tombstone && !WireAbsence.isAbsence(by: entry.value) }
 }
 
 /// The cache settings and the placement that the store needs to apply a transfer batch from another peer.
@@ -23,6 +25,8 @@ package struct BatchContext {
     package var isCovered: (CacheIndex, StaleCoverage) -> Bool = { _, _ in false }
     /// Whether the cache was registered as a strict cache when this context was created.
     package var isStrict: (CacheIndex) -> Bool = { _ in false }
+    /// The ``TransferPlan/Step/unseenRemovalsSince`` of each slot that has one.
+    package var unseenRemovals: [Slot: ClockReading] = [:]  // Used only for lookups.
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
     package var accepts: (Stamp) -> Bool

@@ -117,10 +117,14 @@ extension ByteStore {
         for received in bucket.entries where received.entry.stamp.clock >= bucket.mode.oldestNeeded {
             switch mergeAction(for: received, mode: bucket.mode, isReloadable: isReloadable, context) {
             case .merge:
-                merge(received, context, &result)
+                if let overruled = overruleLocalValue(by: received, context) {
+                    result.overruled.append(overruled)
+                } else {
+                    merge(received, context, &result)
+                }
             case .invalidate:
                 let entry = received.entry
-                invalidate(received.id, entry.key.bytes, through: entry.stamp, context)
+                invalidate(received.id, entry.key.bytes, through: entry.stamp, now: context.now)
             case .skip:
                 break
             }
@@ -178,12 +182,6 @@ extension ByteStore {
         }
     }
 
-    /// Removes a key that both sides of a partition wrote. This is for reloadable caches. Versioned caches compare source versions instead.
-    private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
-        let keepUntil = context.now.later(by: TickSpan(roundingDown: Self.tombstoneLifetime))
-        _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keepUntil, now: context.now)
-    }
-
     // MARK: Invalidations in versioned caches
 
     // In a versioned cache, an invalidation leaves no tombstone and only raises the watermark. Suppose that the diverged side lacks an
@@ -226,6 +224,8 @@ extension ByteStore {
             if isInvalidated {
                 // A later step of the takeover may deliver an invalidated entry again, so raise the watermark to reject it.
                 raiseWatermark(for: received.id, to: received.entry.stamp)
+            } else if let overruled = overruleReceivedValue(received, context) {
+                result.overruled.append(overruled)
             } else {
                 merge(received, context, &result)
             }
@@ -311,7 +311,7 @@ extension ByteStore {
         // In a versioned cache, the store compares the source versions when the established side's entry is merged.
         guard !isVersioned(entry.id.cache) else { return }
         if isReloadable(entry.id.cache) {
-            entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, context) }
+            entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, now: context.now) }
         } else {
             discard(entry)
         }

@@ -31,6 +31,10 @@ extension ReplicaMachine {
         copies = nextCopies.sorted()
         forgetMembers(except: change.presentPeers)
         newMembers += joined
+        let joinTime = now.reading
+        for peer in joined {
+            joinTimes[peer] = joinTime
+        }
         // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         polls = SortedMap()
         sources = SortedMap()
@@ -74,6 +78,7 @@ extension ReplicaMachine {
         newMembers.removeAll { !presentPeers.contains($0) }
         previousOwners.removeAll { !presentPeers.contains($0) }
         handoffs.incoming.removeAll { peer, _ in !presentPeers.contains(peer) }
+        joinTimes.removeAll { peer, _ in !presentPeers.contains(peer) }
         missed.removeAll { peer, _ in !presentPeers.contains(peer) }
         pendingComparisons.removeAll { peer, _ in !presentPeers.contains(peer) }
     }

@@ -246,7 +246,15 @@ extension ReplicaMachine {
             }
         }
         let startTimes = placement.members.map(\.started)
-        return TransferPlan(takingOver: own, as: me, others: others, origin: origin, clock: now.reading, startTimes: startTimes)
+        return TransferPlan(
+            takingOver: own,
+            as: me,
+            others: others,
+            origin: origin,
+            clock: now.reading,
+            startTimes: startTimes,
+            joinTimes: joinTimes
+        )
     }
 
     /// Discards what a stale copy may not contribute. The plan can be interrupted, so this also describes the copy for the next plan.

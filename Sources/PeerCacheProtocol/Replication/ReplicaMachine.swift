@@ -19,6 +19,8 @@ package struct ReplicaMachine: Sendable {
     var placement = Placement.empty
     /// The other live members, in ID order.
     var present: [PeerID] = []
+    /// The clock reading at which each of them last became present.
+    var joinTimes = SortedMap<PeerID, ClockReading>()
 
     /// The distinct `copies` options of the primary-backup caches, in ascending order.
     var copies: [Int] = [] {

@@ -148,16 +148,19 @@ package final class SlotExchange {
         _ batch: UnsafeRawBufferPointer,
         request: PullRequest,
         modes: [Slot: BatchMode],
-        held: HeldEntries = HeldEntries()
+        held: HeldEntries = HeldEntries(),
+        unseenRemovals: [Slot: ClockReading] = [:]
     ) -> TransferBatchResult? {
         guard !needsSkippedEntries(of: request, quorumSizes: nil) else { return nil }
+        var batchContext = context(for: .takeoverOrCopy)
+        batchContext.unseenRemovals = unseenRemovals
         return try? store.apply(
             batch: batch,
             request: request,
             modes: modes,
             held: held,
             isReloadable: { self[$0]?.isReloadable ?? false },
-            context(for: .takeoverOrCopy)
+            batchContext
         )
     }
 

@@ -20,7 +20,7 @@ struct TakeoverPlanner {
     private let latestTerm: ClockReading
     private let base: PeerCopy?
 
-    /// The parameters are those of ``TransferPlan/init(takingOver:as:others:origin:clock:startTimes:)``.
+    /// The parameters are those of ``TransferPlan/init(takingOver:as:others:origin:clock:startTimes:joinTimes:)``.
     init(own: SlotCopy, me: PeerID, others: [PeerCopy], origin: ClockReading, clock: ClockReading, startTimes: [ClockReading]) {
         self.me = me
         self.origin = origin
@@ -43,7 +43,7 @@ struct TakeoverPlanner {
         base = Self.best(of: established)
     }
 
-    func makePlan() -> TransferPlan {
+    func makePlan(joinTimes: SortedMap<PeerID, ClockReading>) -> TransferPlan {
         let coverage = staleCoverage()
         let sources = copies.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let baseSteps = stepsForBase()
@@ -52,6 +52,10 @@ struct TakeoverPlanner {
 
         var plan = TransferPlan(result: result(hasMerges: !mergeSteps.isEmpty))
         plan.steps = baseSteps + mergeSteps
+        for (index, step) in plan.steps.enumerated() {
+            let divergedPeer = step.mode.isReplacement ? me : step.source
+            plan.steps[index].unseenRemovalsSince = startOfUnseenRemovals(at: divergedPeer, joinTimes: joinTimes)
+        }
         // A stale copy from another group needs no coverage if there is a base, because the base replaces all its values.
         let needsCoverage = base == nil || own.origin == establishedOrigin
         if own.isStale, needsCoverage {
@@ -114,6 +118,19 @@ struct TakeoverPlanner {
             return baseTerm
         }
         return nil
+    }
+
+    /// Returns the reading from which the base's writers cannot have seen the removals in a peer's copy, or `nil` if there is none.
+    private func startOfUnseenRemovals(at peer: PeerID, joinTimes: SortedMap<PeerID, ClockReading>) -> ClockReading? {
+        guard let base, let copy = copies.first(where: { $0.peer == peer })?.copy, !copy.isEmpty else { return nil }
+        // A term that began after the two peers had met has merged their copies already. The writes of that term must survive.
+        let metAt = max(joinTimes[peer] ?? .zero, joinTimes[base.peer] ?? .zero)
+        guard baseTerm < metAt, copy.origin >= establishedOrigin else { return nil }
+        if copy.origin > establishedOrigin {
+            return copy.origin
+        }
+        // The base's term comes from another clock. Without the margin, a failed owner's last removals could seem to follow the failover.
+        return divergence(of: copy)?.later(by: ClusterTime.offsetMax)
     }
 
     private func staleCoverage() -> StaleCoverage {

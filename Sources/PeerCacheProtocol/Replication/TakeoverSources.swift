@@ -43,7 +43,7 @@ extension ReplicaMachine {
         }
         states[slot].plan = plan
         guard states[slot].phase == .takingOver, let steps = plan?.steps else { return }
-        guard steps.count == 1, case .replace = steps[0].mode else { return }
+        guard steps.count == 1, case .replace = steps[0].mode, steps[0].unseenRemovalsSince == nil else { return }
         plannedSources.insert(slot, for: steps[0].source)
     }
 }

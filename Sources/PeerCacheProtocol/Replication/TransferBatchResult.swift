@@ -36,6 +36,8 @@ package struct TransferBatchResult {
     package var deferred: [Deferred] = []
     /// The watermarks to raise with ``ByteStore/raiseWatermark(_:)`` after the deferred values have arrived.
     package var watermarks: [PendingWatermark] = []
+    /// The values that lost against another group's removal, although they have the higher stamp.
+    package var overruled: [OverruledValue] = []
     /// The number of entries and buckets that were rejected, because they had a stamp too far in the future or were in the wrong slot.
     package var rejectedCount = 0
 }

@@ -9,6 +9,9 @@ package struct TransferPlan: Hashable, Sendable {
     package struct Step: Hashable, Sendable {
         package var source: PeerID
         package var mode: BatchMode
+        /// Set if this step first brings two separate groups' copies together. The established group has not seen the removals that the
+        /// diverged copy has from this reading on, so they win against its values, whatever the stamps.
+        package var unseenRemovalsSince: ClockReading?
 
         package init(_ source: PeerID, _ mode: BatchMode) {
             self.source = source
@@ -40,15 +43,17 @@ extension TransferPlan {
     ///   - origin: The clock reading at which this peer's group was founded.
     ///   - clock: The current clock reading. It is higher than every stamp that the reporting members have seen.
     ///   - startTimes: The clock readings at which the members started. A group that was founded at a member's start began with no data.
+    ///   - joinTimes: The clock reading at which each other member last became present in this peer's view.
     package init(
         takingOver own: SlotCopy,
         as me: PeerID,
         others: [PeerCopy],
         origin: ClockReading,
         clock: ClockReading,
-        startTimes: [ClockReading] = []
+        startTimes: [ClockReading] = [],
+        joinTimes: SortedMap<PeerID, ClockReading> = SortedMap()
     ) {
         let planner = TakeoverPlanner(own: own, me: me, others: others, origin: origin, clock: clock, startTimes: startTimes)
-        self = planner.makePlan()
+        self = planner.makePlan(joinTimes: joinTimes)
     }
 }

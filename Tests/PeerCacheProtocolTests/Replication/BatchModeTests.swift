@@ -32,6 +32,7 @@ import Testing
     private func transfer(
         _ mode: BatchMode,
         isReloadable: Bool = false,
+        unseenRemovalsSince: ClockReading? = nil,
         now: Tick = StoreFixture.now,
         meanwhile: () -> Void = {},
         fetch: () -> Void = {}
@@ -43,7 +44,8 @@ import Testing
         }
         let page = try source.batch(for: request)
         meanwhile()
-        let context = target.batchContext(now: now) { name in UInt8(name).map(neighbour) ?? key }
+        var context = target.batchContext(now: now) { name in UInt8(name).map(neighbour) ?? key }
+        context.unseenRemovals[target.slot] = unseenRemovalsSince
         let result = try page.withUnsafeBytes {
             try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
@@ -224,7 +226,8 @@ import Testing
         } else {
             write(source, target)
         }
-        try transfer(establishedIsLocal ? .mergeDiverged(since: since) : .replaceDiverged(since: since), isReloadable: isReloadable)
+        let mode: BatchMode = establishedIsLocal ? .mergeDiverged(since: since) : .replaceDiverged(since: since)
+        try transfer(mode, isReloadable: isReloadable, unseenRemovalsSince: since)
         return target.storedInfo(key)
     }
 
@@ -282,6 +285,23 @@ import Testing
             diverged.applyTombstone(key, stamp(20))
         }
         #expect(entry?.isTombstone == true)
+    }
+
+    @Test(arguments: [false, true], [5, 20]) func onlyRemovalAfterSplitWinsAgainstLaterValue(establishedIsLocal: Bool, removed: Int) throws
+    {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            diverged.applyTombstone(key, StoreFixture.stamp(removed, origin: 7))
+            established.apply(key, stamp(30))
+        }
+        #expect(entry?.isTombstone == (removed > 10))
+    }
+
+    @Test(arguments: [false, true]) func valueSurvivesEarlierRemovalByItsOwnWriter(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            diverged.applyTombstone(key, stamp(20))
+            established.apply(key, stamp(30))
+        }
+        #expect(entry?.stamp == stamp(30))
     }
 
     @Test(arguments: [false, true]) func divergedValueDoesNotUndoEstablishedRemoval(establishedIsLocal: Bool) throws {

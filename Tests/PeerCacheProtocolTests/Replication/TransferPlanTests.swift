@@ -134,6 +134,30 @@ import PeerCacheTestTraits
         }
     }
 
+    /// The peers meet at 450. A later term has merged their copies before, so a second merge must not remove its writes.
+    @Test(arguments: [100, 460] as [UInt64], [false, true]) func removalsAreUnseenOnlyInFirstMerge(term: UInt64, isStale: Bool) {
+        var established = lastOwner
+        established.term = ClockReading(rawValue: term)
+        var younger = replica(rank: 1, term: 400, isStale: isStale)
+        younger.origin = ClockReading(rawValue: 300)
+        var joinTimes = SortedMap<PeerID, ClockReading>()
+        joinTimes[a] = ClockReading(rawValue: 450)
+        let expected: [ClockReading?] = [term < 450 ? younger.origin : nil]
+
+        for (own, other) in [(established, younger), (younger, established)] {
+            let plan = TransferPlan(
+                takingOver: own,
+                as: me,
+                others: [(a, other)],
+                origin: established.origin,
+                clock: ClockReading(rawValue: 500),
+                joinTimes: joinTimes
+            )
+            let starts = plan.steps.map(\.unseenRemovalsSince)
+            #expect(starts == expected)
+        }
+    }
+
     @Test func establishedGroupWinsOverLaterTerm() {
         let younger = SlotCopy(origin: ClockReading(rawValue: 300), term: ClockReading(rawValue: 400), isComplete: true, isLastOwner: true)
         #expect(plan(younger, lastOwner).steps == [.init(a, .replaceDiverged(since: ClockReading(rawValue: 300)))])
