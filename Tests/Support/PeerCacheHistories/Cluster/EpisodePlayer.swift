@@ -237,7 +237,7 @@ struct EpisodePlayer {
         try await deployment.wait(until: "the victim's calls have ended") {
             !recorder.history.calls.contains { $0.instance == victim.number && $0.outcome == .unfinished }
         }
-        victim.enter(.idle)
+        victim.enter(.merging)
         deployment.repairLinks(of: victim)
         try await deployment.settle()
         victim.enter(.serving)

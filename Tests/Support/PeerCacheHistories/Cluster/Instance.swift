@@ -15,6 +15,8 @@ final class Instance: Sendable {
         case separated
         /// The instance is still separated, and its last calls are ending.
         case aboutToMerge
+        /// The other instances can discover this one, and its clients only read.
+        case merging
         /// The clients make no calls.
         case idle
         case stopping
@@ -156,6 +158,8 @@ final class Instance: Sendable {
                 await client.makeCall()
             case .separated:
                 await client.makeCallWhileSeparated()
+            case .merging:
+                await client.readWhileMerging()
             case .aboutToMerge, .idle:
                 continue
             case .stopping, .ended:

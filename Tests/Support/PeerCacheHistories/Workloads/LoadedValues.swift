@@ -64,6 +64,7 @@ struct LoadedValues: Workload {
                 await get(keys.keyFromLatestEpisodeStart(), cache, on: instance)
             }
         }
+        client.readWhileMerging = { await read(cache, on: instance) }
         client.readAll = {
             for key in keys.usedKeys {
                 await get(key, cache, on: instance)

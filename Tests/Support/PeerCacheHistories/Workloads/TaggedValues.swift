@@ -29,6 +29,7 @@ struct TaggedValues: Workload {
             }
         }
         client.makeCallWhileSeparated = { await change(keys.keyToChange(), lists, on: instance) }
+        client.readWhileMerging = { await readList(of: keys.keyToRead(), lists, on: instance) }
         client.readAll = {
             for row in keys.usedKeys {
                 await readList(of: row, lists, on: instance)

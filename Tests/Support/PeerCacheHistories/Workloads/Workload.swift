@@ -24,6 +24,8 @@ struct Client: Sendable {
     var makeCall: Action
     /// Makes one random call on an instance that forms a cluster of its own.
     var makeCallWhileSeparated: Action = {}
+    /// Makes one random read on such an instance while it merges with the others.
+    var readWhileMerging: Action = {}
     /// Runs on one instance before the first episode.
     var prepare: Action = {}
     /// Runs on every instance after the last episode, and reads everything.
