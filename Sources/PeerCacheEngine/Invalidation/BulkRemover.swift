@@ -157,7 +157,11 @@ extension BulkRemover {
         guard !removals.isEmpty else { return }
         let now = cluster.clock.tick()
         for slot in Slot.all {
-            let overruled = store.overruleValues(of: cache.index, in: slot, now: now) { stamp, tags in removals.covers(stamp, tags: tags) }
+            // Without a limit, the tombstones of a large cache would push out those of logouts, which the merge still needs.
+            let hasRoom = pendingRemovals.hasRoomForMerge
+            let overruled = store.overruleValues(of: cache.index, in: slot, now: now, leavesTombstones: hasRoom) { stamp, tags in
+                removals.covers(stamp, tags: tags)
+            }
             guard !overruled.isEmpty else { continue }
             coherence.repaired(slot)
             pendingRemovals.propagateRemoval(of: overruled)

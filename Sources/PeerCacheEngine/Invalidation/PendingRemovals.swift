@@ -125,9 +125,12 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// Queues a removal that spares the writes above `stamp`. It leaves half of the memory free, because an overflow drops journal replays.
+    /// A merge leaves half of the memory free, because an overflow would drop the journal's replays.
+    var hasRoomForMerge: Bool { state.withLock { $0.bytes < bytesMax / 2 } }
+
+    /// Queues a removal that spares the writes above `stamp`.
     func enqueueIfRoom(removalOf key: OwnedKey, at stamp: Stamp) {
-        guard state.withLock({ $0.bytes < bytesMax / 2 }) else {
+        guard hasRoomForMerge else {
             cluster.counters.add(.journalOverflows)
             return
         }

@@ -4,7 +4,7 @@ package import PeerCacheStore
 /// A value that a merge has removed, because its writer had not seen a removal.
 package struct OverruledValue: Sendable {
     package let key: OwnedKey
-    /// The stamp of the tombstone that has replaced the value. It is just above the value's, so every later write survives.
+    /// The stamp of the tombstone that replaces the value. It is just above the value's, so every later write survives.
     package let tombstoneStamp: Stamp
 }
 
@@ -50,18 +50,24 @@ extension ByteStore {
     // MARK: Whole slots
 
     /// Removes the matching values of one cache from a slot, in O(entries in the slot).
+    /// - Parameter leavesTombstones: If false, the values are dropped as if they had been evicted.
     package func overruleValues(
         of cache: CacheIndex,
         in slot: Slot,
         now: Tick,
+        leavesTombstones: Bool,
         where isOverruled: (Stamp, ValueTags) -> Bool
     ) -> [OverruledValue] {
         let values = localEntries(in: slot, now: now) { id, info in id.cache == cache && info.kind != .removal }
         var overruled: [OverruledValue] = []
         for value in values {
             let valueTags: ValueTags = value.key.bytes.withUnsafeBytes { tags(value.id, $0.bytes) }
-            if isOverruled(value.stamp, valueTags) {
+            guard isOverruled(value.stamp, valueTags) else { continue }
+            if leavesTombstones {
                 overruled.append(overrule(value.id, value.key, writtenAt: value.stamp, now: now))
+            } else {
+                value.key.bytes.withUnsafeBytes { _ = drop(value.id, $0.bytes, below: value.stamp.successor) }
+                overruled.append(OverruledValue(key: value.key, tombstoneStamp: value.stamp.successor))
             }
         }
         return overruled
