@@ -12,7 +12,7 @@ struct LocalVoter: Sendable {
 
     /// Answers a quorum read that this peer started itself. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
-        guard votes.isVoting(on: key.slot, placement: placement) else { return nil }
+        guard mayVote(on: key.slot, placement: placement) else { return nil }
         let found = withValue ? entries.storedValue(key) : nil
         let state: VoterState?
         if let found {
@@ -22,19 +22,23 @@ struct LocalVoter: Sendable {
         }
 
         // Check again, because a new voter may have sealed this peer during the read.
-        guard votes.isVoting(on: key.slot, placement: placement) else { return nil }
+        guard mayVote(on: key.slot, placement: placement) else { return nil }
         return state
     }
 
     /// Stores a quorum write that this peer started itself. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
         // The write is stored in any case, but counts only if this peer votes on the slot both before and after it.
-        let wasVoting = votes.isVoting(on: key.slot, placement: placement)
+        let wasVoting = mayVote(on: key.slot, placement: placement)
         let result = key.withView { key in
             content.withView { content in store(content, to: key, stamp: stamp) }
         }
-        guard wasVoting, votes.isVoting(on: key.slot, placement: placement) else { return nil }
+        guard wasVoting, mayVote(on: key.slot, placement: placement) else { return nil }
         return ResponseStatus(result)
+    }
+
+    private func mayVote(on slot: Slot, placement: UInt64) -> Bool {
+        votes.requestVote(on: slot, placement: placement)
     }
 
     /// Returns the key's state in the local store, without its value.

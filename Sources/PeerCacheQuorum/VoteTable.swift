@@ -7,6 +7,7 @@ package final class VoteTable: Sendable {
     private let digest = Atomic<UInt64>(0)
     /// One flag per slot, which is 1 if this peer votes on the slot in the placement that has ``digest``.
     private let votingFlags = SlotBytes(0)
+    private let awaitedSlots = Lock(SlotSet())
 
     init(_ sizes: QuorumSizes) {
         self.quorumSizes = sizes
@@ -16,6 +17,20 @@ package final class VoteTable: Sendable {
     /// sealed this peer in between, the vote must not count, because the new voter may never see the request's effect.
     package func isVoting(on slot: Slot, placement: UInt64) -> Bool {
         digest.load(ordering: .sequentiallyConsistent) == placement && votingFlags[slot] == 1
+    }
+
+    /// Checks ``isVoting(on:placement:)`` on behalf of a call. If this peer is not voting, the slot is taken over ahead of the others.
+    func requestVote(on slot: Slot, placement: UInt64) -> Bool {
+        if isVoting(on: slot, placement: placement) {
+            return true
+        }
+        awaitedSlots.withLock { $0.insert(slot) }
+        return false
+    }
+
+    /// Returns the slots on which a vote was refused since the last call.
+    func takeAwaitedSlots() -> SlotSet {
+        awaitedSlots.withLock { exchange(&$0, with: SlotSet()) }
     }
 
     /// Publishes the slots on which this peer votes. The order of the steps ensures that no slot appears under the wrong placement.
@@ -33,5 +48,4 @@ package final class VoteTable: Sendable {
             votingFlags[slot] = 1
         }
     }
-
 }

@@ -276,6 +276,8 @@ package final class VoterDriver: Plugin {
     /// Passes an input to one machine, and applies its local effects. Pass the result to ``send(_:for:)`` after releasing the lock.
     private func step(_ input: VoterMachine.Input, voterAt index: Int, in state: inout State) -> [VoterMachine.Effect] {
         var effects: [VoterMachine.Effect] = []
+        let awaitedSlots = state.voters[index].votes.takeAwaitedSlots()
+        state.voters[index].machine.prioritize(awaitedSlots)
         state.voters[index].machine.handle(input, now: cluster.clock.now(), into: &effects)
         // Voting under the new placement begins only when the machine produces a `.votes` effect.
         if case .placement = input {

@@ -28,6 +28,19 @@ struct SlotQueue: Sendable {
         call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
 
+    /// Moves slots ahead of all others, except one that is partly fetched. Call this only while no pull is in flight.
+    /// - Complexity: O(queued slots).
+    mutating func moveToFront(_ urgent: SlotSet) {
+        guard !urgent.isEmpty else { return }
+        let startedCount = bucket > 0 ? 1 : 0
+        let waiting = remaining.dropFirst(startedCount)
+        var reordered = Array(remaining.prefix(startedCount))
+        reordered += waiting.filter { urgent.contains($0) }
+        reordered += waiting.filter { !urgent.contains($0) }
+        slots = reordered
+        headIndex = 0
+    }
+
     /// Records that a batch finished some of the requested slots and stopped at `nextBucket`. Slots no longer queued are ignored.
     /// - Returns: `false` if the batch made no progress, or if `finishedSlotCount` exceeds the number of requested slots.
     mutating func finish(_ request: PullRequest, finishedSlotCount: Int, nextBucket: Int) -> Bool {

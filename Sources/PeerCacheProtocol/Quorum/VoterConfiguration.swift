@@ -2,6 +2,8 @@ internal import PeerCacheCore
 
 /// The intervals and limits of a ``VoterMachine``.
 package struct VoterConfiguration: Hashable, Sendable {
+    private static let sealPacingTimeMax = Duration.seconds(5)
+
     /// The cluster size that is needed to start a slot empty. A slot starts empty if no member knows of an earlier vote on it.
     package var minimumPeers: Int
     /// The time after which an unavailable slot restarts empty. If it is `nil`, the slot stays unavailable.
@@ -13,6 +15,12 @@ package struct VoterConfiguration: Hashable, Sendable {
     package var voterWaitTime: Duration = .milliseconds(300)
     /// The interval between seals while this peer is waiting to vote. It gradually backs off to `16 * sealInterval`.
     package var sealInterval: Duration = .milliseconds(250)
+    /// For how long after a placement change a member is sent one slice of the slots at a time. After this time it is sent all slices at
+    /// once, so that a slow link or a refused slice cannot hold up the others.
+    var sealPacingTime: Duration {
+        guard let resetAfter else { return Self.sealPacingTimeMax }
+        return min(Self.sealPacingTimeMax, resetAfter / 2)
+    }
     /// How often a peer asks a slot's voters whether they have started voting, so that it can drop its old state for the slot.
     package var queryInterval: Duration = .milliseconds(500)
     /// The maximum number of open voter lists per slot. If a response would exceed the limit, the seal is sent again later.

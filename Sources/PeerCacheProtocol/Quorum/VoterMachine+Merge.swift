@@ -26,14 +26,16 @@ extension VoterMachine {
     mutating func sendPulls(_ effects: inout [Effect]) {
         sources.removeAll { _, queue in queue.remaining.isEmpty && queue.call == nil }
         for peer in sources.keys {
-            guard let queue = sources[peer], queue.call == nil, !queue.remaining.isEmpty else { continue }
+            guard var queue = sources[peer], queue.call == nil, !queue.remaining.isEmpty else { continue }
             if let retryAt = queue.retryAt, now < retryAt {
                 continue
             }
 
+            queue.moveToFront(awaitedSlots.intersection(assignedSlots))
             let request = PullRequest(slots: Array(queue.remaining.prefix(PullRequest.slotsMax)), bucket: queue.bucket)
             call(.pull(request), of: peer, as: .pull(peer, request), &effects)
-            sources.change(peer) { $0.call = lastCall }
+            queue.call = lastCall
+            sources[peer] = queue
         }
     }
 

@@ -86,17 +86,29 @@ extension VoterMachine {
             guard !isSealing(peer), let slots = pendingSeals[peer] else { continue }
 
             let unsettled = slots.intersection(nonVotingSlots)
-            for part in unsettled.slots.slices(of: Seal.slotsMax) {
-                var groups = ListGroups()
-                for slot in part {
-                    groups.add(lists[slot.index], slot)
-                }
-                let set = SlotSet(Array(part))
-                let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: placementTime)
-                call(.seal(seal), of: peer, as: .seal(peer, set), &effects)
-            }
-            pendingSeals[peer] = nil
+            // If all slots were sent at once, a slot that a call needs a moment later would queue behind them on both peers.
+            let isPaced = now - placementChangedAt < configuration.sealPacingTime
+            let limit = isPaced ? Seal.slotsMax : Slot.count
+            let awaited = unsettled.intersection(awaitedSlots).first(limit)
+            let others = unsettled.subtracting(awaitedSlots).first(limit - awaited.count)
+            sendSeals(of: awaited, to: peer, &effects)
+            sendSeals(of: others, to: peer, &effects)
+
+            let unsent = unsettled.subtracting(SlotSet(awaited + others))
+            pendingSeals[peer] = unsent.isEmpty ? nil : unsent
             sealRetryAt[peer] = nil
+        }
+    }
+
+    private mutating func sendSeals(of slots: [Slot], to peer: PeerID, _ effects: inout [Effect]) {
+        for part in slots.slices(of: Seal.slotsMax) {
+            var groups = ListGroups()
+            for slot in part {
+                groups.add(lists[slot.index], slot)
+            }
+            let set = SlotSet(Array(part))
+            let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: placementTime)
+            call(.seal(seal), of: peer, as: .seal(peer, set), &effects)
         }
     }
 
@@ -253,6 +265,7 @@ extension VoterMachine {
 
     mutating func vote(_ slot: Slot) {
         voting.insert(slot)
+        awaitedSlots.remove(slot)
         votedAt = now.reading
         if pendingFullMerges.contains(slot) {
             fullyMergedSlots.insert(slot)

@@ -45,6 +45,8 @@ package struct VoterMachine: Sendable {
     var previouslyVotedSlots = SlotSet()
     /// The slots that this peer started empty, because no peer had ever voted on them.
     var bootstrappedSlots = SlotSet()
+    /// The slots on which this peer has had to refuse a vote, and is still not voting. They are sealed and fetched first.
+    var awaitedSlots = SlotSet()
 
     // Responses under the current placement.
     var responses = SortedMap<PeerID, PeerResponses>()
@@ -134,6 +136,11 @@ package struct VoterMachine: Sendable {
         if isPlacementInput || voting != votingBefore {
             effects.append(.votes(voting))
         }
+    }
+
+    /// Moves slots for which calls are waiting ahead of the others. Taking over all slots can take longer than a call may wait.
+    package mutating func prioritize(_ slots: SlotSet) {
+        awaitedSlots.formUnion(slots.subtracting(voting))
     }
 
     /// The number of slots for which this peer is a voter but is not voting yet.

@@ -5,7 +5,7 @@ import PeerCacheTestTraits
 
 /// Tests that rapid placement changes do not multiply the voters' work.
 @Suite(.parallel) struct VoterPacingTests {
-    /// Drives the state machine of one of three voters. The machine manages a single slot.
+    /// Drives the state machine of one of three voters. By default, the machine manages a single slot.
     private struct Voter {
         let ids = (1...6).map { PeerID(high: $0, low: $0) }
         var machine: VoterMachine
@@ -13,9 +13,9 @@ import PeerCacheTestTraits
         var calls: [(id: VoterMachine.CallID, seal: Seal, peer: PeerID)] = []
         private var clock: UInt64 = 1_000
 
-        init() throws {
+        init(slotCount: Int = 1) throws {
             var configuration = VoterConfiguration(minimumPeers: 3)
-            configuration.slotRange = 0..<1
+            configuration.slotRange = 0..<slotCount
             machine = VoterMachine(configuration, quorumSizes: try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)), me: ids[0])
             let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
             handle(.placement(placement, present: Array(ids[1...2])))
@@ -53,6 +53,24 @@ import PeerCacheTestTraits
         #expect(voter.callCount(to: slow) == 1)
         try voter.answer(from: slow) { _ in SealResponse() }
         #expect(voter.calls.filter { $0.peer == slow }.map(\.seal.lists.count) == [3])
+    }
+
+    @Test func awaitedSlotIsSealedBeforeTheRemainingSlots() throws {
+        let slotCount = 3 * Seal.slotsMax
+        var voter = try Voter(slotCount: slotCount)
+        let peer = voter.ids[1]
+        #expect(voter.callCount(to: peer) == 1)
+
+        let lastSlot = try #require(Slot(index: slotCount - 1))
+        voter.machine.prioritize(SlotSet([lastSlot]))
+        try voter.answer(from: peer) { _ in SealResponse() }
+        let next = voter.calls.first { $0.peer == peer }
+        #expect(next?.seal.slots == SlotSet([lastSlot]))
+
+        while let call = voter.calls.first {
+            try voter.answer(from: call.peer) { _ in SealResponse() }
+        }
+        #expect(voter.machine.nonVotingCount == 0)
     }
 
     @Test func listsAreDroppedAsSoonAsAllVotersAreKnownToVote() throws {
