@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheEngine
 import PeerCacheTestTraits
 import PeerCacheTesting
 import Testing
@@ -15,7 +16,14 @@ import Testing
     }
 
     private func withPeers(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
-        try await withTestCluster(count, configure: { $0.minimumPeers = 2 }, body)
+        try await withTestCluster(
+            count,
+            configure: {
+                $0.minimumPeers = 2
+                $0.strictResetAfter = .seconds(3_600)
+            },
+            body
+        )
     }
 
     /// Also waits for the messages that announce new caches.
@@ -42,9 +50,9 @@ import Testing
         }
     }
 
-    @Test(arguments: [CacheOptions(copies: 3, ackedBy: 2), CacheOptions(copies: 4, readFrom: 2, ackedBy: 3)])
+    @Test(arguments: [CacheOptions(copies: 3, ackedBy: 2), CacheOptions(copies: 2, readFrom: 2, ackedBy: 2)])
     func rollingDeployEndsInAWorkingCache(oldOptions: CacheOptions) async throws {
-        try await withPeers(3) { cluster in
+        try await withPeers(2) { cluster in
             let oldPeers = cluster.peers
             let oldCaches = oldPeers.map { Self.grants($0, oldOptions) }
             try await settle(cluster)

@@ -65,6 +65,7 @@ extension CachePeer {
         }
         recordRelations(of: name, options: options)
         logSurprisingOptions(options, of: cache, types: types, loader: loader)
+        quorumAgreement.cacheAdded(cache)
         updatePlacement(for: cache, types: types)
         return cache
     }

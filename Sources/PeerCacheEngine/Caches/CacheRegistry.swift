@@ -140,6 +140,7 @@ package final class CacheRegistry: Sendable {
                     keysAreSecret: replaced.descriptor.keysAreSecret,
                     throwsIfUnreachable: replaced.descriptor.throwsIfUnreachable
                 )
+                cache.descriptor.setSuspended(Self.mustDistrustEntries(of: replaced, in: cache))
             }
             if let failure = cache.descriptor.failure {
                 state.firstError = state.firstError ?? failure
@@ -148,6 +149,13 @@ package final class CacheRegistry: Sendable {
             state.activate(cache, named: name)
             return (cache, true)
         }
+    }
+
+    /// Whether a strict cache takes over entries that its quorums have not written. It then starts suspended, so that they are cleared.
+    private static func mustDistrustEntries(of replaced: UntypedCache, in cache: UntypedCache) -> Bool {
+        let isListening = cache.cluster.lifecycle.transport != nil
+        guard cache.descriptor.isStrict, isListening, !cache.cluster.isObserver else { return false }
+        return replaced.descriptor.isSuspended || replaced.descriptor.quorumSizes != cache.descriptor.quorumSizes
     }
 
     /// Breaks the reference cycles between the registry and its caches. The application's existing cache handles keep working.

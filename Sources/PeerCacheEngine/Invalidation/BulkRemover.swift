@@ -49,7 +49,7 @@ package final class BulkRemover: Sendable {
     }
 
     /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
-    func clearLocally(upTo stamp: Stamp) {
+    package func clearLocally(upTo stamp: Stamp) {
         store.raiseClearWatermark(cache.index, to: stamp)
         near.raiseClearWatermark(cache.index.value, to: stamp)
         if cache.renewsNearEntries {

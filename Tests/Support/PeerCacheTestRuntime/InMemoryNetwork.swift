@@ -14,6 +14,8 @@ final class InMemoryNetwork: Sendable {
         var heldDeliveries: [Link: [TestRuntime.Work]] = [:]
         /// The connections of simulated processes, in the order in which they were made.
         var channels: [InMemoryChannel] = []
+        /// The one-way delay between peers that do not run in simulated processes.
+        var latency = InMemoryNetwork.latency
     }
 
     /// Tests reserve real ephemeral ports when they need an address that refuses connections. A simulated listener must not get one of
@@ -107,9 +109,13 @@ final class InMemoryNetwork: Sendable {
 
     // MARK: Delivering
 
+    func setLatency(_ latency: Duration) {
+        state.withLock { $0.latency = latency }
+    }
+
     /// Returns how long data that is sent now takes to arrive.
     func drawLatency(from source: InMemoryEventLoop, to target: InMemoryEventLoop) -> Duration {
-        guard source.process != nil else { return Self.latency }
+        guard source.process != nil else { return state.withLock { $0.latency } }
         var jitterMax = Self.latency
         if case .slow(let delay) = condition(of: source.link(to: target)) {
             jitterMax += delay
@@ -166,5 +172,12 @@ extension TestRuntime {
     package func setLink(between first: any EventLoopGroup, and second: any EventLoopGroup, isBlocked: Bool) {
         let link: Link = [ObjectIdentifier(first), ObjectIdentifier(second)]
         execute { self.network.setLink(link, isBlocked ? .dropping : .healthy) }
+    }
+}
+
+extension TestRuntime {
+    /// Sets the one-way delay between peers that do not run in simulated processes.
+    package func setNetworkLatency(_ latency: Duration) {
+        network.setLatency(latency)
     }
 }

@@ -45,7 +45,7 @@ package enum CallRules {
         case .succeeded, .databaseFailed, .unfinished:
             false
         case .failed:
-            history.isUndisturbed(call)
+            history.isUndisturbed(call) && !call.mayBeSuspended
         case .threw:
             true
         }

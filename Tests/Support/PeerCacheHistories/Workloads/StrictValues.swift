@@ -16,15 +16,29 @@ final class StrictValues: Workload {
 
     /// Once such a value has expired, only a watermark shows that another voter's older value is outdated.
     private static let shortTTL = Duration.milliseconds(300)
+    /// How long after an instance has left the others may still count it as a member.
+    private static let departureTime = Duration.seconds(2)
 
+    private let name: String
     private let options: CacheOptions
+    /// The instance that registers the name as a primary-backup cache, as another release would.
+    private let oddInstance: InstanceNumber?
     private let keyCount: Int
     /// The spaces that follow the number in each value.
     private let padding: [UInt8]
     private let recorder: Recorder
     private let state = Lock(State())
 
-    private init(options: CacheOptions, keyCount: Int, paddingBytes: Int, _ recorder: Recorder) {
+    private init(
+        name: String = "strict",
+        options: CacheOptions,
+        keyCount: Int,
+        paddingBytes: Int,
+        oddInstance: InstanceNumber? = nil,
+        _ recorder: Recorder
+    ) {
+        self.name = name
+        self.oddInstance = oddInstance
         self.options = options
         self.keyCount = keyCount
         self.recorder = recorder
@@ -44,8 +58,18 @@ final class StrictValues: Workload {
         return StrictValues(options: options, keyCount: 100, paddingBytes: 30_000, recorder)
     }
 
+    /// Calls may fail while the odd instance runs. They must stay linearizable, and succeed again once it has gone.
+    static func withOddInstance(upTo last: InstanceNumber, _ recorder: Recorder) -> StrictValues {
+        let oddInstance = recorder.number(in: 0..<last + 1)
+        return StrictValues(name: "strict-changed", options: .strict, keyCount: 24, paddingBytes: 0, oddInstance: oddInstance, recorder)
+    }
+
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let cache = peer.cache("strict", key: Int.self, value: [UInt8].self, options: options)
+        if instance.number == oddInstance {
+            _ = peer.cache(name, key: Int.self, value: [UInt8].self)
+            return Client(makeCall: {})
+        }
+        let cache = peer.cache(name, key: Int.self, value: [UInt8].self, options: options)
         state.withLock { $0.caches.append((instance, cache)) }
         let hasReadAllKeys = Lock(false)
         var client = Client {
@@ -115,6 +139,7 @@ final class StrictValues: Workload {
             }
             return call
         }
+        recordSuspension(during: call)
         state.withLock { state in
             state.runningWrites.removeAll { $0.call == call }
         }
@@ -123,9 +148,20 @@ final class StrictValues: Workload {
     private func read(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async -> Int? {
         let call = recorder.beginCall(.init("strict.get", .read), key: key, on: instance)
         let result = await recorder.run(call) { try await cache.get(key).map(decode) }
+        recordSuspension(during: call)
         guard case let value?? = result else { return nil }
         state.withLock { $0.reads.append((call, value)) }
         return value
+    }
+
+    private func recordSuspension(during call: Recorder.CallIndex) {
+        guard let oddInstance else { return }
+        recorder.update { history in
+            guard history.lifetimes.indices.contains(oddInstance) else { return }
+            let endedAt = history.lifetimes[oddInstance].endedAt
+            let start = history.calls[call].start
+            history.calls[call].mayBeSuspended = endedAt == .never || start < endedAt + Self.departureTime
+        }
     }
 
     private func encode(_ number: Int) -> [UInt8] {

@@ -54,7 +54,7 @@ extension Scenario {
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
         case .strictValues:
-            [StrictValues.ordinary(recorder), WrittenValues.strict(recorder)]
+            [StrictValues.ordinary(recorder), WrittenValues.strict(recorder), StrictValues.withOddInstance(upTo: instanceCount, recorder)]
         case .strictEviction:
             [StrictValues.evicted(recorder)]
         case .strictLoads:
