@@ -389,6 +389,28 @@ import PeerCacheTestTraits
         }
     }
 
+    /// A merge adds a minority's value if the majority has no entry for its key.
+    @Test func bucketInvalidationLeavesTombstonesForCacheOnlyValues() async throws {
+        try await withRegions { regions in
+            let options = CacheOptions(copies: 2, ackedBy: 2, nearFor: .zero)
+            let caches = regions.eu.peers.map { $0.cache("written", key: Int.self, value: String.self, options: options) }
+            try await regions.eu.settle()
+            try await caches[0].set(1, "invalidated")
+            try await caches[0].set(2, "removed")
+            try await caches[0].remove(2)
+
+            regions.us.peers[0].regions?.links.first?.markDirty(.all)
+            try await eventually("the bucket is invalidated") { try await caches[0].get(1) == nil }
+            try await ClusterClock.sleep(for: .seconds(1))
+            for cache in caches {
+                for key in 1...2 {
+                    let info = cache.untyped.descriptor.key(key.keyBytes).withView { cache.untyped.entries.storedInfo($0) }
+                    #expect(info?.isTombstone == true)
+                }
+            }
+        }
+    }
+
     @Test func valueFromALaggingDatabaseIsReloaded() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<5)

@@ -74,4 +74,52 @@ import Testing
             try await minority.expect(3, "old")
         }
     }
+
+    @Test func touchDoesNotUndoAChangeFromAfterTheResumption() async throws {
+        try await withPartition { majority, minority, peer in
+            try await waitUntilResumed([peer])
+            try await majority.remove(1)
+            try await majority.set(2, "new")
+            var touched: [String?] = []
+            for key in 1...3 {
+                let value = try await minority.touch(key, ttl: .seconds(3_600))
+                touched.append(value)
+            }
+            #expect(touched == [nil, "new", "old"])
+            try await majority.expect(1, nil)
+        }
+    }
+
+    @Test func resumedMinorityReadsButDoesNotTouchDuringAnOutage() async throws {
+        try await withPartition { _, minority, peer in
+            try await waitUntilResumed([peer])
+            store.setMode(.fails)
+            try await expectError(.peerUnreachable) { _ = try await minority.touch(1, ttl: .seconds(3_600)) }
+            try await minority.expect(1, "old")
+        }
+    }
+
+    /// An overflow of the queue, or another region's invalidation of a bucket, clears only the tier.
+    @Test(arguments: [false, true]) func minorityKeepsItsValuesAfterAClearOfOnlyTheTier(isOwnClear: Bool) async throws {
+        try await withPeers(2, options: .cacheOnly(), hasLoader: false) { peers, caches in
+            let majority = peers[0].cluster.me < peers[1].cluster.me ? 0 : 1
+            let minority = 1 - majority
+            func clearTier(from index: Int) async {
+                let stamp = peers[index].cluster.makeStamp(above: .zero)
+                await caches[index].untyped.bulkRemover.clearBackingStore(upTo: stamp)
+            }
+            try await caches[0].set(1, "kept")
+            try await ClusterClock.sleep(for: .seconds(1))
+            if !isOwnClear {
+                await clearTier(from: majority)
+            }
+            try peers[0].setLink(to: peers[1], isBlocked: true)
+            try await waitUntilResumed([peers[majority]])
+            if isOwnClear {
+                await clearTier(from: minority)
+            }
+            try await waitUntilResumed([peers[minority]])
+            try await caches[minority].expect(1, "kept")
+        }
+    }
 }

@@ -200,4 +200,24 @@ import Testing
             }
         }
     }
+
+    @Test(arguments: [false, true]) func unsentChangeKeepsTheAcknowledgedValueUnlessItWasRemoved(isRemoved: Bool) async throws {
+        try await withPeers(1, options: options, hasLoader: false) { peers, caches in
+            let cache = caches[0]
+            try await cache.set(1, "acknowledged")
+            store.setMode(.fails)
+            if isRemoved {
+                await cache.invalidate(1)
+            }
+            try await expectError(.indeterminate) { try await cache.set(1, "evicted") }
+            let untyped = cache.untyped
+            _ = untyped.descriptor.key(1.keyBytes).withView {
+                untyped.entries.store.drop(untyped.descriptor.id($0.hash), $0.bytes.bytes)
+            }
+            try await repairStore(of: peers)
+            try await waitUntilFlushed(peers)
+            let expected: String? = isRemoved ? nil : "acknowledged"
+            try await cache.expect(1, expected)
+        }
+    }
 }
