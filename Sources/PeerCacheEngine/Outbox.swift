@@ -7,6 +7,8 @@ package struct Outbox: Sendable {
         package let key: OwnedKey
         package let hash: UInt64
         package var stamp: Stamp
+        /// The latest queued change that makes the key's earlier versions invalid even if no value can be sent, such as a removal.
+        package var invalidatedAt: Stamp?
 
         package var hashedKey: HashedKey { HashedKey(bytes: key.bytes, hash: hash) }
     }
@@ -158,6 +160,12 @@ package struct Outbox: Sendable {
             }
         }
         return false
+    }
+
+    /// Raises the ``Change/invalidatedAt`` of a key that has just been queued.
+    package mutating func recordInvalidation(of key: OwnedKey, at stamp: Stamp) {
+        let previous = changes[key]?.value.invalidatedAt ?? Stamp.zero
+        changes[key]?.value.invalidatedAt = max(previous, stamp)
     }
 
     /// Reports that a write queued with `isInProgress` has become visible or was abandoned, so that its key can be sent.

@@ -69,7 +69,7 @@ package final class Regions: Plugin, WriteObserver {
         return isOverwrite || write.content.isRemoval || cache.options.sendsValuesToRegions
     }
 
-    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isRemoval _: Bool) {
         for link in links {
             link.willStore(key, hash: hash, stamp)
         }

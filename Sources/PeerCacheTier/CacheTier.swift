@@ -24,8 +24,8 @@ package final class CacheTier: BackingStore {
         true
     }
 
-    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
-        tier.state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isInProgress: true) }
+    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isRemoval: Bool) {
+        tier.enqueue(key, hash: hash, stamp, invalidates: isRemoval, isInProgress: true)
     }
 
     package func stored(_ key: OwnedKey) {
@@ -33,7 +33,7 @@ package final class CacheTier: BackingStore {
     }
 
     package func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
-        tier.enqueue(key, hash: hash, stamp)
+        tier.enqueue(key, hash: hash, stamp, invalidates: true)
         tier.flush()
     }
 
@@ -77,10 +77,7 @@ package final class CacheTier: BackingStore {
     package func confirmRemovals(_ removals: [Outbox.Change]) async -> Bool {
         await tier.waitUntilStarted()
         for batch in removals.slices(of: Outbox.batchMax) {
-            let entries = batch.map { removal -> TierWrite in
-                let record = TierRecord(removal.stamp.predecessor, .removal)
-                return (key: keyFormat.entry(removal.key.bytes), value: record.bytes, lifetime: Tier.tombstoneLifetime)
-            }
+            let entries = batch.map { Tier.tombstone(for: keyFormat.entry($0.key.bytes), changedAt: $0.stamp) }
             guard await tier.write(entries) else { return false }
         }
         return true

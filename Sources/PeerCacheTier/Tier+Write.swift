@@ -82,7 +82,8 @@ extension Tier {
         for change in batch.changes {
             guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache) else { continue }
             guard let watermark = watermarks[change.key.cache] else { continue }
-            let entry = entry(change, cache, tier.keyFormat, datasetHash: TierRecord.fingerprint(watermark.datasetID))
+            let datasetHash = TierRecord.fingerprint(watermark.datasetID)
+            guard let entry = entry(change, cache, tier.keyFormat, datasetHash: datasetHash) else { continue }
             if byteCount + entry.value.count > Self.writeBytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }
                 entries = []
@@ -109,41 +110,44 @@ extension Tier {
         return key.withView(cache.entries.storedInfo)?.stamp == stamp
     }
 
-    /// Returns the value of a changed key, or `nil` if the store must get a tombstone.
-    private func valueToSend(_ change: Outbox.Change, _ cache: UntypedCache) -> FoundValue? {
-        let key = change.hashedKey
-        guard let found = cache.entries.storedValue(key) else {
-            if key.withView(cache.entries.storedInfo) == nil {
-                recordDroppedValue(change, of: cache)
-            }
-            return nil
-        }
-        // The store cannot tell whether one of a value's tags has been removed.
-        guard found.tags.isEmpty else { return nil }
-        guard isCurrent(found.stamp, of: key, in: cache) else {
-            recordDroppedValue(change, of: cache)
-            resendWhenServing(Slot(hash: key.hash), since: found.stamp.time)
-            return nil
-        }
-        return found
+    /// The record's stamp is just below the change's, so that it cannot replace a new value that the store already has.
+    static func tombstone(for key: [UInt8], changedAt stamp: Stamp) -> TierWrite {
+        (key: key, value: TierRecord(stamp.predecessor, .removal).bytes, lifetime: tombstoneLifetime)
     }
 
-    private func recordDroppedValue(_ change: Outbox.Change, of cache: UntypedCache) {
-        guard cache.descriptor.requiresTier else { return }
+    /// Handles a change whose value is gone or withheld, and returns the record to send instead, if any.
+    ///
+    /// If the cache requires the tier, the write fails. The store then keeps the last acknowledged value, which may be the only copy.
+    private func dropValue(of change: Outbox.Change, in cache: UntypedCache, key: [UInt8]) -> TierWrite? {
+        guard cache.descriptor.requiresTier else {
+            return Self.tombstone(for: key, changedAt: change.stamp)
+        }
         let bucket = BucketIndex(hash: change.hash)
         state.withLock { state in
             let previous = state.droppedValues[bucket] ?? .zero
             state.droppedValues[bucket] = max(previous, change.stamp)
         }
+        guard let invalidatedAt = change.invalidatedAt else { return nil }
+        return Self.tombstone(for: key, changedAt: invalidatedAt)
     }
 
-    /// Builds the record for a changed key. A tombstone's stamp is just below the change's stamp, so that it cannot replace a new value that
-    /// the store already has.
-    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ keyFormat: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
+    /// Builds the record for a changed key, or returns `nil` if the store must keep its record.
+    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ keyFormat: TierKeyFormat, datasetHash: UInt64) -> TierWrite? {
         let key = keyFormat.entry(change.key.bytes)
-        guard let found = valueToSend(change, cache) else {
-            return (key: key, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
+        let hashedKey = change.hashedKey
+        let stored = cache.entries.storedValue(hashedKey)
+        if stored == nil, hashedKey.withView(cache.entries.storedInfo) == nil {
+            return dropValue(of: change, in: cache, key: key)
         }
+        // The store cannot tell whether one of a value's tags has been removed.
+        guard let found = stored, found.tags.isEmpty else {
+            return Self.tombstone(for: key, changedAt: change.stamp)
+        }
+        guard isCurrent(found.stamp, of: hashedKey, in: cache) else {
+            resendWhenServing(Slot(hash: change.hash), since: found.stamp.time)
+            return dropValue(of: change, in: cache, key: key)
+        }
+
         let expiresAt = found.ttl.map { cluster.time + $0 }
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView),
@@ -191,7 +195,13 @@ extension Tier {
     }
 
     /// Queues a changed key. The key is not read from the store until the change has been written.
-    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
-        state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp) }
+    /// - Parameter invalidates: Whether the key's earlier versions must go even if no value can be sent.
+    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, invalidates: Bool, isInProgress: Bool = false) {
+        state.withLock { state in
+            state.outbox.enqueue(key, hash: hash, stamp, isInProgress: isInProgress)
+            if invalidates {
+                state.outbox.recordInvalidation(of: key, at: stamp)
+            }
+        }
     }
 }

@@ -46,8 +46,8 @@ package final class Tier: Plugin {
         var takenOverSlots = SlotSet()
         /// The time of the oldest value that was withheld from the store since the last resend began. Its slot is in `takenOverSlots`.
         var oldestWithheldValue: WallTime?
-        /// For each bucket, the latest change that was sent as a tombstone because its value was gone or withheld. Only caches that require
-        /// the tier count. Recording buckets instead of keys bounds the table.
+        /// For each bucket, the latest change whose value was gone or withheld. Only caches that require the tier count.
+        /// Recording buckets instead of keys bounds the table.
         var droppedValues: [BucketIndex: Stamp] = [:]
         /// The reason for the last failure. If the same failure repeats, it is not logged as a warning again.
         fileprivate var lastFailureReason = ""

@@ -16,7 +16,7 @@ package protocol BackingStore: AnyObject, WriteObserver {
     func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// Calls `next` with true when all writes of the key have reached the store, or with false if the store is unreachable.
     func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable (Bool) -> Void)
-    /// Whether a written value may have reached the store as a tombstone, for example because it was evicted first. This is tracked only
+    /// Whether a written value may not have been sent to the store, for example because it was evicted first. This is tracked only
     /// if the cache requires the tier.
     func mayHaveDroppedValue(hash: UInt64, writtenAt stamp: Stamp) -> Bool
     /// Invalidates the cache's entries up to `stamp`, then calls `next`. If the store is unreachable, `next` is called without waiting.
