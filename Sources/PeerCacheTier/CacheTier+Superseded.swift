@@ -7,15 +7,22 @@ extension CacheTier {
         let keys = entryKeys + [keyFormat.watermarkKey]
         guard let values = await tier.call({ try await $0.read(keys) }), values.count == keys.count else { return nil }
 
-        // An earlier watermark is not a `removeAll` that this peer has missed. It may only stand in for one that the store has lost.
         let watermark = Self.stamp(of: values[writes.count])
-        let clearedThrough = watermark.clock > registeredAt.clock ? watermark : Stamp.zero
+        let clearedThrough = mayBeMissedClear(watermark) ? watermark : Stamp.zero
 
         var superseded: [Outbox.Change] = []
         for (write, value) in zip(writes, values) where write.stamp < max(Self.stamp(of: value), clearedThrough) {
             superseded.append(write)
         }
         return superseded
+    }
+
+    /// Whether a watermark may come from a `removeAll` that this peer has missed. Other watermarks leave the values in memory valid, for
+    /// example after an overflow of the outbox.
+    private func mayBeMissedClear(_ watermark: Stamp) -> Bool {
+        guard watermark.origin != tier.cluster.me.originTag else { return false }
+        let lastContact = tier.state.withLock { $0.lastContact }
+        return watermark.clock > max(lastContact, registeredAt.clock)
     }
 
     private static func stamp(of value: [UInt8]?) -> Stamp {

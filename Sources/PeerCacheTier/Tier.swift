@@ -34,6 +34,8 @@ package final class Tier: Plugin {
         /// The ID of the dataset for which this peer has started or completed a resend of all its entries.
         var resentDatasetID = ""
         var isResending = false
+        /// The latest time at which this peer knew of all its cluster's changes.
+        var lastContact = ClockReading.zero
         var startOutcome = StartOutcome.pending
         fileprivate var calls: [UInt64: Call] = [:]
         fileprivate var lastCallID: UInt64 = 0
@@ -222,6 +224,7 @@ package final class Tier: Plugin {
         let requiringCaches = caches.all.filter { $0.descriptor.requiresTier }
         let protectedCaches = Set(requiringCaches.map { $0.index })
         state.withLock { $0.outbox.protectedCaches = protectedCaches }
+        recordContact()
 
         let now = ClusterClock.monotonicNow
         switch state.withLock({ nextStep(&$0, at: now) }) {
@@ -240,6 +243,13 @@ package final class Tier: Plugin {
         ensureWatermarks()
         resendAll()
         flush()
+    }
+
+    private func recordContact() {
+        // Read the clock first, because the process may be paused after the check.
+        let now = cluster.clock.reading()
+        guard !caches.all.contains(where: { $0.owner.mayHaveMissedChanges }) else { return }
+        state.withLock { $0.lastContact = now }
     }
 
     /// What a tick must do about the connection.
