@@ -179,17 +179,32 @@ package struct RegionServer: Plugin {
         let stamp = cluster.makeStamp(above: .zero)
         let now = cluster.clock.tick()
         let caches = caches.byIndex
+        let affected = caches.filter { crossesRegions($0.value.descriptor) }
+        let reloadable = affected.filter { $0.value.sourceLoader.isReloadable }
+        let cacheOnly = affected.filter { reloadable[$0.key] == nil }
         for bucket in buckets.buckets {
-            store.dropStaleEntries(bucket, now: now) { index in
-                guard let cache = caches[index], crossesRegions(cache.descriptor) else { return .zero }
-                return stamp
-            }
+            store.dropStaleEntries(bucket, now: now) { reloadable[$0] == nil ? Stamp.zero : stamp }
+            removeValues(in: bucket, of: cacheOnly, below: stamp)
         }
         coherence.near.removeAll()
         coherence.invalidateAll()
-        for cache in caches.values where crossesRegions(cache.descriptor) {  // The order does not matter.
+        for cache in affected.values {  // The order does not matter.
             await cache.bulkRemover.clearBackingStore(upTo: stamp)
             cache.derivedValues.startRemovingDerivedValues(of: .all)
+        }
+    }
+
+    /// Replaces values with tombstones. A minority keeps its cache-only values and can touch them, so a merge would bring them back if
+    /// their keys had no entry here.
+    private func removeValues(in bucket: BucketIndex, of caches: [CacheIndex: UntypedCache], below limit: Stamp) {
+        guard !caches.isEmpty else { return }
+        var values: [(cache: UntypedCache, key: [UInt8], stamp: Stamp)] = []
+        _ = store.readBucket(bucket, now: cluster.clock.tick(), withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
+            guard info.kind != .removal, info.stamp < limit, let cache = caches[id.cache] else { return }
+            values.append((cache, Array(key), info.stamp))
+        }
+        for (cache, key, stamp) in values {
+            _ = cache.descriptor.key(key).withView { cache.entries.apply(.tombstone(version: nil), to: $0, stamp: stamp.successor) }
         }
     }
 }
