@@ -43,6 +43,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
     /// The longest time that a client waits between two calls.
     let thinkTimeMax: Duration
 
+    /// The tier gets its own share of the seeds, because a longer list of features to shuffle would change every seed's scenario.
+    private static let tierSeedInterval: UInt64 = 18
+
     private static let regionEpisodes: [Episode.Kind] = [
         .deploy, .scaling, .kill, .killAfterReset, .machineLoss, .pause, .throttling, .slowNetwork, .congestion, .flakyConnections,
         .brokenLink, .partition, .firewall, .regionOutage,
@@ -68,6 +71,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
         } else if episode != nil, drawnFeatures[0].runsAlone {
             // These features keep their guarantees only in certain episodes.
             features = [.loadedValues]
+        } else if episode == nil, seed.isMultiple(of: Self.tierSeedInterval) {
+            features = [.tier]
         } else {
             features = drawnFeatures
         }
@@ -110,7 +115,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
     }
 
     private static func drawFeatures(using random: inout SplitMix64) -> [Feature] {
-        let shuffled = Feature.allCases.shuffled(using: &random)
+        let candidates = Feature.allCases.filter { $0 != .tier }
+        let shuffled = candidates.shuffled(using: &random)
         let count = 2 + random.below(3)
         if shuffled[0].runsAlone {
             return [shuffled[0]]
