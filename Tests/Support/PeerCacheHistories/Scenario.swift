@@ -48,7 +48,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
 
     private static let regionEpisodes: [Episode.Kind] = [
         .deploy, .scaling, .kill, .killAfterReset, .machineLoss, .pause, .throttling, .slowNetwork, .congestion, .flakyConnections,
-        .brokenLink, .partition, .firewall, .regionOutage,
+        .brokenLink, .partition, .firewall, .regionOutage, .longPartition,
     ]
     /// With three instances, these faults move the victim's keys to their replicas without transferring any data.
     private static let failoverEpisodes: [Episode.Kind] = [.machineLoss, .pause, .partition, .firewall]
