@@ -29,7 +29,7 @@ package final class SourceLoader: Sendable {
     }
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
-    var isReloadable: Bool {
+    package var isReloadable: Bool {
         cache.hasLoader || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
     }
 

@@ -120,7 +120,7 @@ extension KeyOwner {
                     )
                     if let stamp {
                         for observer in observers {
-                            observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp)
+                            observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp, isRemoval: write.content.isRemoval)
                         }
                     }
                     return stamp

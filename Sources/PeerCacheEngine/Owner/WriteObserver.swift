@@ -1,9 +1,9 @@
 /// Observes the changes to a cache in order to propagate them to the tier or to other regions.
 package protocol WriteObserver: Sendable {
-    /// Returns whether the key's owner should call ``willStore(_:hash:_:)`` and ``stored(_:)`` for this write.
+    /// Returns whether the key's owner should call ``willStore(_:hash:_:isRemoval:)`` and ``stored(_:)`` for this write.
     func observes(_ write: KeyOwner.Write, in cache: CacheDescriptor) -> Bool
     /// A write has been stamped but is not visible yet. This runs under the store's lock.
-    func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
+    func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isRemoval: Bool)
     /// A write that was passed to `willStore` has become visible or was abandoned.
     func stored(_ key: OwnedKey)
     /// This peer has received a write as a replica.
