@@ -107,7 +107,7 @@ package final class Engine: Sendable {
         dependencies = DependencyGraph(cluster: cluster, caches: caches)
         tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
         callers = RemoteCallers(cluster: cluster, caches: caches)
-        doubtClearer = DoubtClearer(cluster: cluster, caches: caches, lease: lease)
+        doubtClearer = DoubtClearer(cluster: cluster, replicator: replicator)
         updater = PlacementUpdater(
             cluster: cluster,
             caches: caches,

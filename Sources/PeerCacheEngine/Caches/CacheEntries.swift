@@ -10,6 +10,8 @@ package final class CacheEntries: Sendable {
 
     /// Whether this peer has stored a loaded value. The loader may have run on any peer.
     let hasStoredLoadedValue = Atomic(false)
+    /// Whether this peer has stored a value that a caller wrote, as its owner or as a replica. Handoffs do not tell.
+    let hasStoredWrittenValue = Atomic(false)
     /// This is `nil` unless the cache has source versions.
     let knownVersions: KnownVersions?
 
@@ -136,6 +138,7 @@ package final class CacheEntries: Sendable {
 
     /// Stores content under a new stamp. `makeStamp` receives the key's latest known stamp, and can return `nil` to cancel the write.
     package func write(_ content: ContentView, to key: KeyView, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
+        noteIfWritten(content)
         let id = cache.id(key.hash)
         let now = clock.tick()
         return switch trackingVersion(of: content, for: key) {
@@ -151,6 +154,17 @@ package final class CacheEntries: Sendable {
 
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
+        noteIfWritten(content)
+        return applyToStore(content, to: key, stamp: stamp)
+    }
+
+    private func noteIfWritten(_ content: ContentView) {
+        if case .value(_, _, .explicit, _) = content, !hasStoredWrittenValue.load(ordering: .relaxed) {
+            hasStoredWrittenValue.store(true, ordering: .relaxed)
+        }
+    }
+
+    private func applyToStore(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = cache.id(key.hash)
         let now = clock.tick()
         // A fill is normally a loaded value, so it shows that the cache has a loader. But values from a backing store are fills too.
@@ -203,7 +217,7 @@ package final class CacheEntries: Sendable {
     func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?) -> Bool {
         let content = Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags)
         let result = key.withView { key in
-            content.withView { content in apply(content, to: key, stamp: found.stamp) }
+            content.withView { content in applyToStore(content, to: key, stamp: found.stamp) }
         }
         return result == .stored
     }

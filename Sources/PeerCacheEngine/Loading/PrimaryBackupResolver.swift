@@ -166,7 +166,7 @@ final class PrimaryBackupResolver: MissResolver {
         // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let backingStore, lease.replaced == .zero else { return .skipped }
         // The tier's value may be older than a peer in doubt allows.
-        if cluster.isInDoubt, sourceLoader.isClearedInDoubt {
+        if cluster.isInDoubt, sourceLoader.mayDropValues {
             return .skipped
         }
         let unanswered: TierResult = cache.requiresTier ? .unavailable : .skipped

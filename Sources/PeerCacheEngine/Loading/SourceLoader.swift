@@ -10,6 +10,7 @@ package final class SourceLoader: Sendable {
     private let entries: CacheEntries
     private let statistics: CacheStatistics
     private let inputs: InputTracker
+    private let reloadableValues: ReloadableValues
     let provisionalLoads: ProvisionalLoads
     let recentFailures = RecentFailures()
 
@@ -25,6 +26,7 @@ package final class SourceLoader: Sendable {
         entries = local.entries
         statistics = local.statistics
         inputs = local.inputs
+        reloadableValues = services.replicator.reloadableValues
         provisionalLoads = ProvisionalLoads(cache: local.descriptor, entries: local.entries, inputs: local.inputs)
     }
 
@@ -33,8 +35,16 @@ package final class SourceLoader: Sendable {
         cache.hasLoader || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
     }
 
-    /// Whether the ``DoubtClearer`` covers this cache. One `getOrLoad` must not cost a cache-only cache its other values.
-    var isClearedInDoubt: Bool { cache.failure == nil && isReloadable && !cache.isDeclaredCacheOnly }
+    /// Whether every value can be loaded again. The store does not record which values were loaded, so a cache without a loader
+    /// qualifies only if neither its options nor a write suggest that it has others.
+    var mayDropValues: Bool {
+        guard cache.failure == nil else { return false }
+        if cache.hasLoader {
+            return true
+        }
+        guard !cache.isDeclaredCacheOnly, cache.ackedBy == 1 else { return false }
+        return isReloadable && !entries.hasStoredWrittenValue.load(ordering: .relaxed)
+    }
 
     /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
     func canLoad(_ lease: Stamp) -> Bool {
@@ -57,6 +67,7 @@ package final class SourceLoader: Sendable {
         fill: (Content) async -> Bool
     ) async -> LoadResult? {
         let stamp = stamp ?? lease.stamp
+        let generation = reloadableValues.generation
         var ownLoader: SingleFlight.OwnLoader?
         if let loader = cache.loader {
             ownLoader = { [self] in
@@ -68,8 +79,20 @@ package final class SourceLoader: Sendable {
             return Task.isCancelled || cache.hasLoader ? .failed(CancellationError()) : nil
         }
         let checksResult = cache.keepsOldResults(for: delivery.runner)
-        let limit = { (result: ErasedLoader.Result) in self.provisionalLoads.admit(result, of: key, stamp: stamp, known: known) }
+        let limit = { (result: ErasedLoader.Result) -> Duration? in
+            let provisionalTTL = self.provisionalLoads.admit(result, of: key, stamp: stamp, known: known)
+            return Self.shorter(provisionalTTL, self.ttlInDoubt(ofLoadFrom: generation))
+        }
         return await result(of: delivery.outcome, key, stamp: stamp, checksResult: checksResult, limit: limit, fill: fill)
+    }
+
+    /// Returns the longest TTL of a result whose invalidation this peer may miss. It also applies in caches that cannot be dropped.
+    private func ttlInDoubt(ofLoadFrom generation: UInt64) -> Duration? {
+        guard !cache.isDeclaredCacheOnly else { return nil }
+        if reloadableValues.wereDropped(since: generation) {
+            return Duration.zero
+        }
+        return cluster.isInDoubt ? DoubtClearer.interval.duration : nil
     }
 
     /// Turns a load's outcome into the result for its waiters, and stores it if it is eligible.

@@ -46,6 +46,7 @@ package final class Replicator: Sendable {
     /// The same for ``ReplicaMachine/isResumedMinority``.
     private let resumedMinorityFlag = Atomic(false)
 
+    let reloadableValues: ReloadableValues
     let resumption: Resumption
     let recentReads = RecentReads()
     package let cluster: Cluster
@@ -73,6 +74,7 @@ package final class Replicator: Sendable {
         self.lease = lease
         self.coherence = coherence
         self.invalidationLog = invalidationLog
+        reloadableValues = ReloadableValues(store: store, caches: caches, coherence: coherence)
         resumption = Resumption(cluster: cluster, store: store, caches: caches, coherence: coherence)
         state = Lock(State(machine: ReplicaMachine(configuration, me: cluster.me)))
         lease.onChange.withLock { onChange in
@@ -271,6 +273,7 @@ package final class Replicator: Sendable {
             state.machine.hasCachesToRescue = !reloadableCaches.isEmpty && !cacheOnlyCaches.isEmpty
         }
         if case .leaseStatus(.heldInIsolation) = input {
+            reloadableValues.discard()
             resumption.begin()
         }
         state.machine.isDroppingOldValues = resumption.delaysTakeover

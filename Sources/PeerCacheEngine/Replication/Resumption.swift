@@ -1,8 +1,7 @@
-/// Drops the values that the majority may have changed, when this peer's minority resumes (`protocol.md, "Ownership lease"`).
+/// Checks the cache-only values against the tier when this peer's minority resumes (`protocol.md, "Ownership lease"`).
 ///
-/// Reloadable values are dropped at once. A cache-only value is dropped only if the tier has a later change, because this may be its
-/// last copy. Dropping leaves no tombstone and raises no watermark, so it cannot reach the tier, another region or the majority.
-/// The ``Replicator`` calls this class.
+/// A value is dropped only if the tier has a later change, because this may be its last copy. Dropping leaves no tombstone and raises no
+/// watermark, so it cannot reach the tier, another region or the majority. The ``Replicator`` calls this class.
 final class Resumption: Sendable {
     /// The progress of the comparison with the tier.
     private enum Phase {
@@ -45,16 +44,8 @@ final class Resumption: Sendable {
         isUnfinished.load(ordering: .acquiring) && cache.requiresTier
     }
 
-    /// Call this before the lease becomes valid again. Running loads store nothing, because they began under another placement.
+    /// Call this before the lease becomes valid again.
     func begin() {
-        let reloadable = primaryBackupCaches.filter(Self.isSafeToDrop)
-        let indices = Set(reloadable.map(\.index))
-        for slot in Slot.all {
-            store.release(slot, keepsTombstones: true) { indices.contains($0) }
-            dropAbsences(in: slot, of: indices)
-        }
-        clearNearCaches()
-
         let phase: Phase = cachesToCompare.isEmpty ? .idle : .comparing
         state.withLock { enter(phase, &$0) }
     }
@@ -82,30 +73,20 @@ final class Resumption: Sendable {
         isUnfinished.store(phase != .idle, ordering: .releasing)
     }
 
-    // MARK: Choosing the caches
-
-    private var primaryBackupCaches: [UntypedCache] {
-        caches.all.filter { $0.descriptor.failure == nil && !$0.descriptor.isStrict }
-    }
+    // MARK: Comparing with the tier
 
     private var cachesToCompare: [UntypedCache] {
-        primaryBackupCaches.filter { $0.descriptor.hasBackingStore && !Self.isSafeToDrop($0) }
-    }
-
-    /// A call of `getOrLoad` does not prove that every value has a source. It is not enough if the cache asks for durable writes.
-    private static func isSafeToDrop(_ cache: UntypedCache) -> Bool {
-        if cache.descriptor.hasLoader {
-            return true
+        caches.all.filter { cache in
+            guard cache.descriptor.failure == nil, !cache.descriptor.isStrict else { return false }
+            return cache.descriptor.hasBackingStore && !cache.sourceLoader.mayDropValues
         }
-        return cache.sourceLoader.isReloadable && cache.descriptor.ackedBy == 1
     }
-
-    // MARK: Comparing with the tier
 
     private func attemptComparison(in generation: UInt64) async {
         let isComplete = await compareAllCaches()
         if isComplete {
-            clearNearCaches()
+            coherence.near.removeAll()
+            coherence.invalidateAll()
         }
         state.withLock { state in
             guard state.generation == generation else { return }
@@ -126,8 +107,7 @@ final class Resumption: Sendable {
         var batch: [Outbox.Change] = []
         var byteCount = 0
         for slot in Slot.all {
-            let values = entries(in: slot) { index, info in index == cache.index && !info.isTombstone }
-            for value in values {
+            for value in values(of: cache.index, in: slot) {
                 let key = cache.descriptor.key(value.key)
                 batch.append(Outbox.Change(key: OwnedKey(key, of: cache.descriptor), hash: key.hash, stamp: value.info.stamp))
                 byteCount += value.info.valueBytes
@@ -152,34 +132,20 @@ final class Resumption: Sendable {
     // MARK: Local entries
 
     private struct Entry {
-        let id: KeyID
         let key: [UInt8]
         let info: EntryInfo
     }
 
-    private func entries(in slot: Slot, where isIncluded: (CacheIndex, EntryInfo) -> Bool) -> [Entry] {
+    private func values(of cache: CacheIndex, in slot: Slot) -> [Entry] {
         guard !store.isEmpty(slot), let occupied = store.occupiedBuckets(of: slot) else { return [] }
         var found: [Entry] = []
         for bucket in BucketIndex.all(of: slot) where occupied.contains(bucket) {
             _ = store.readBucket(bucket, now: cluster.clock.tick(), withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-                if isIncluded(id.cache, info) {
-                    found.append(Entry(id: id, key: Array(key), info: info))
+                if id.cache == cache, !info.isTombstone {
+                    found.append(Entry(key: Array(key), info: info))
                 }
             }
         }
         return found
-    }
-
-    /// The store keeps a cached absence as a tombstone, but it is a load's result and can be outdated like a value.
-    private func dropAbsences(in slot: Slot, of indices: Set<CacheIndex>) {
-        let absences = entries(in: slot) { index, info in info.isAbsence && indices.contains(index) }
-        for absence in absences {
-            absence.key.withUnsafeBytes { store.discard(absence.id, $0, stamp: absence.info.stamp) }
-        }
-    }
-
-    private func clearNearCaches() {
-        coherence.near.removeAll()
-        coherence.invalidateAll()
     }
 }

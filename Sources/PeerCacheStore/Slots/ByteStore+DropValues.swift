@@ -1,0 +1,31 @@
+package import PeerCacheCore
+
+extension ByteStore {
+    /// Removes these caches' values and absences from a slot, and keeps their tombstones. This takes O(entries in the slot).
+    /// - Parameter raisesWatermarks: Whether the store remembers the dropped stamps, as it does after an eviction.
+    package func dropValues(of caches: Set<CacheIndex>, in slot: Slot, raisesWatermarks: Bool) {
+        shard(ofSlot: slot.index)?.pointee.withLock { shard in
+            shard.dropValues(of: caches, in: slot.index, raisesWatermarks: raisesWatermarks)
+        }
+    }
+}
+
+extension Shard {
+    fileprivate mutating func dropValues(of caches: Set<CacheIndex>, in slot: Int, raisesWatermarks: Bool) {
+        var cursor: UInt32? = StoredHash.first(inSlot: slot)
+        while let start = cursor {
+            cursor = index.withHandles(ofSlot: slot, from: start) { handles in
+                for handle in handles {
+                    let entry = entries[handle]
+                    guard !entry.state.isTombstone, caches.contains(CacheIndex(entry.cache)) else { continue }
+                    if raisesWatermarks {
+                        drop(handle, .outdated)
+                    } else {
+                        remove(handle, .outdated)
+                    }
+                }
+            }
+        }
+        publishAge()
+    }
+}
