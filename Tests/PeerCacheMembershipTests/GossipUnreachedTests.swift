@@ -45,6 +45,40 @@ import Testing
         #expect(bench.machine.unreachedAddresses.count == 1)
     }
 
+    @Test func laterInstanceBehindADroppingFirewallCountsWithinSeconds() throws {
+        let bench = try GossipBench()
+        _ = bench.handle(.discovered([], failed: false))
+        _ = bench.advance(by: .seconds(60))
+        try discover(other, failingWith: .timedOut, on: bench)
+        #expect(bench.machine.unreachedAddresses.isEmpty)
+        _ = bench.advance(by: .seconds(3))
+        _ = bench.handle(.discovered([other], failed: false))
+        #expect(bench.machine.unreachedAddresses.count == 1)
+    }
+
+    @Test func advertisedAddressNeedNotBeReachable() throws {
+        let bench = try GossipBench(20)
+        _ = bench.handle(.discovered([other], failed: false))
+        _ = bench.advance(by: .seconds(60))
+        #expect(bench.machine.unreachedAddresses.isEmpty)
+    }
+
+    @Test(arguments: [DeathCause.crashed, .silent]) func deadMemberCountsUnlessItHasCrashed(cause: DeathCause) throws {
+        let bench = try GossipBench()
+        let connection = bench.accept(GossipBench.record(3))
+        let alive = Member(GossipBench.record(20), status: .alive)
+        let dead = Member(GossipBench.record(20), status: .dead, cause: cause, since: bench.now.reading)
+        for member in [alive, dead] {
+            let update = GossipMessage.updates(placement: bench.machine.snapshot().digest, [MemberUpdate(member, withRecord: true)])
+            _ = bench.handle(.message(update, from: GossipBench.id(3), on: connection))
+        }
+        _ = bench.handle(.connection(connection, .closedByPeer(.leaving)))
+        _ = bench.handle(.discovered([other], failed: false))
+        _ = bench.advance(by: .seconds(90))
+        try #require(bench.status(20) == .dead)
+        #expect(bench.machine.unreachedAddresses.isEmpty == (cause == .crashed))
+    }
+
     @Test func emptyResultEndsTheDoubtButFailedLookupDoesNot() throws {
         let bench = try GossipBench()
         try discover(other, failingWith: .timedOut, on: bench)

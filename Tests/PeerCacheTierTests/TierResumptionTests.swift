@@ -59,6 +59,28 @@ import Testing
         }
     }
 
+    @Test func newcomerReceivesNoUncheckedValues() async throws {
+        try await withPeers(2, options: .cacheOnly(), hasLoader: false) { peers, caches in
+            try await caches[0].set(1, "old")
+            let sorted = peers.sorted { $0.cluster.me < $1.cluster.me }
+            let majority = sorted[0]
+            let minority = sorted[1]
+            store.setMode(.fails)
+            try majority.setLink(to: minority, isBlocked: true)
+            try await waitUntilResumed([minority])
+
+            let address = try #require(minority.address)
+            let configuration = testConfiguration(seeds: [address]) { $0.tier = .store(store) }
+            try await withRunningPeer(configuration) { newcomer in
+                try majority.setLink(to: newcomer, isBlocked: true)
+                let cache = newcomer.cache("c", key: Int.self, value: String.self, options: .cacheOnly())
+                try await waitUntilResumed([minority, newcomer])
+                #expect(newcomer.engine.store.usage(of: cache.untyped.index).entries == 0)
+                try await expectError(.peerUnreachable) { _ = try await cache.get(1) }
+            }
+        }
+    }
+
     @Test func readsThrowUntilTheTierHasAnswered() async throws {
         try await withPartition { majority, minority, peer in
             try await majority.remove(1)

@@ -308,6 +308,21 @@ import Testing
         }
     }
 
+    @Test func peerInDoubtLeavesTheRowsInTheTable() async throws {
+        try await withTestCluster(2, prepare: { _ = products($0) }) { cluster in
+            let peer = cluster.peers[0]
+            try await cluster.pause(cluster.peers[1])
+            try await eventually("the peer is in doubt", seconds: 180) { peer.cluster.isInDoubt }
+            try await table.withFeeds(on: [peer]) { _, feed in
+                commit(1, "new")
+                try await eventually("the row is unconfirmed", seconds: 60) { feed.status.unconfirmedRows > 0 }
+                #expect(table.count == 1)
+                try await cluster.resume(cluster.peers[1])
+                try await drain()
+            }
+        }
+    }
+
     @Test func gracefulShutdownCancelsARunningQuery() async throws {
         let peer = try CachePeer.alone()
         let feed = peer.changeFeed("db") { _, _ in

@@ -81,6 +81,42 @@ import Testing
         }
     }
 
+    @Test func onlyAWaitingMinorityDropsItsValuesBeforeItSendsSlots() async throws {
+        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+            let caches = try await makeCaches(in: cluster)
+            setRows(to: "old")
+            try await expect("old", in: caches)
+            try await ClusterClock.sleep(for: .seconds(1))
+
+            try cluster.setLinks(of: [cluster.peers[0]], areBlocked: true)
+            let lease = cluster.peers[0].engine.replicator.lease
+            try await eventually("the majority is declared dead", seconds: 180) { lease.isWaitingAsMinority }
+            var counts: [Int] = []
+            for (peer, cache) in zip(cluster.peers, caches) {
+                #expect(peer.engine.replicator.prepareToSendSlots())
+                counts.append(peer.engine.store.usage(of: cache.untyped.index).entries)
+            }
+            #expect(counts == [0, keys.count, keys.count])
+        }
+    }
+
+    @Test func loadThatOverlapsADropIsNotStored() async throws {
+        try await withPeers(1) { cluster in
+            let peer = cluster.peers[0]
+            let cache = peer.cache("rows", key: Int.self, value: String.self)
+            try await cluster.settle()
+            let loaded = try await cache.getOrLoad(1) { () -> String? in
+                peer.engine.replicator.reloadableValues.evict()
+                return "old"
+            }
+            #expect(loaded == "old")
+            try await cache.expect(1, nil)
+
+            _ = try await cache.getOrLoad(1) { "new" }
+            try await cache.expect(1, "new")
+        }
+    }
+
     @Test(arguments: [false, true]) func survivorOfTwoKeepsCacheOnlyValues(hasLoaded: Bool) async throws {
         try await withPeers(2) { cluster in
             // The peer with the higher ID loses its lease.

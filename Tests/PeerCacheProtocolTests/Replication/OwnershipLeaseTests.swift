@@ -135,6 +135,20 @@ import PeerCacheTestTraits
         #expect(lease.voters == [id(4), id(5)])
     }
 
+    @Test func resumingAfterRestartsCountsAsAMinority() throws {
+        var lease = joined(1, of: 3)
+        let ports: [UInt16] = [1, 2, 3, 2, 3]
+        lease.update(view(ports: ports, dead: [2], restarted: []), now: Self.second(8))
+        #expect(!lease.isWaitingAsMinority, "member 3 could still renew the lease")
+        lease.update(view(ports: ports, dead: [2, 3], restarted: []), now: Self.second(9))
+        #expect(lease.isWaitingAsMinority)
+        #expect(!lease.isResumingAsMinority)
+        lease.update(view(ports: ports, dead: [2, 3], restarted: [2, 3]), now: Self.second(10))
+        #expect(lease.isResumingAsMinority)
+        lease.acknowledge(try #require(lease.pendingChange))
+        #expect(!lease.isWaitingAsMinority)
+    }
+
     @Test func restartAtASharedAddressIsNoEvidence() {
         var lease = joined(1, of: 3)
         lease.update(view(ports: [1, 2, 2, 2], dead: [2, 3], restarted: [2, 3]), now: Self.second(8))

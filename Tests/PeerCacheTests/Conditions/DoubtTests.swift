@@ -70,6 +70,49 @@ import Testing
         }
     }
 
+    @Test func cacheWithoutALoaderKeepsWrittenValuesButNotLoadedOnes() async throws {
+        try await withPeerInDoubt { peer, _ in
+            let notes = peer.cache("notes", key: Int.self, value: String.self)
+            try await notes.set(1, "written")
+            _ = try await notes.getOrLoad(2) { "loaded" }
+            try await ClusterClock.sleep(for: Self.ageMax)
+            #expect(try await notes.get(1) == "written")
+            #expect(try await notes.get(2) == nil)
+        }
+    }
+
+    @Test func dropRaisesNoClearWatermark() async throws {
+        try await withPeerInDoubt { peer, _ in
+            let products = makeProducts(on: peer)
+            try await products.set(1, "old")
+            try await ClusterClock.sleep(for: Self.ageMax)
+            #expect(products.peek(1) == nil)
+            #expect(peer.engine.store.clearWatermark(products.untyped.index) == .zero)
+        }
+    }
+
+    @Test func strictCacheDropsItsLoadedValues() async throws {
+        try await withTestCluster(2, configure: { $0.minimumPeers = 2 }) { cluster in
+            // These quorums let the survivor read by itself.
+            let options = CacheOptions(copies: 2, readFrom: 1, ackedBy: 2)
+            let rows = rows
+            let caches = cluster.peers.map { peer in
+                peer.cache("strict", key: Int.self, value: String.self, options: options) { rows.query($0) }
+            }
+            try await cluster.settle()
+            rows.set(1, "old")
+            try await caches[0].expect(1, "old")
+
+            let peer = cluster.peers[0]
+            try await cluster.pause(cluster.peers[1])
+            rows.set(1, "new")
+            try await eventually("the peer is in doubt", seconds: 180) { peer.cluster.isInDoubt }
+            try await ClusterClock.sleep(for: Self.ageMax)
+            #expect(peer.engine.store.usage(of: caches[0].untyped.index).entries == 0)
+            try await caches[0].expect(1, "new")
+        }
+    }
+
     @Test func confirmedInvalidationsThrowUntilThePartnerReturns() async throws {
         try await withPeerInDoubt { peer, cluster in
             let products = makeProducts(on: peer)
