@@ -13,6 +13,7 @@ package final class SourceLoader: Sendable {
     private let reloadableValues: ReloadableValues
     let provisionalLoads: ProvisionalLoads
     let recentFailures = RecentFailures()
+    private let isDeclaredReloadable = Atomic(false)
 
     private let oversizedValueLog = LogThrottle<SingleTopic>()
     let tooManyTagsLog = LogThrottle<SingleTopic>()
@@ -39,11 +40,15 @@ package final class SourceLoader: Sendable {
     /// qualifies only if neither its options nor a write suggest that it has others.
     var mayDropValues: Bool {
         guard cache.failure == nil else { return false }
-        if cache.hasLoader {
+        if cache.hasLoader || isDeclaredReloadable.load(ordering: .relaxed) {
             return true
         }
         guard !cache.isDeclaredCacheOnly, cache.ackedBy == 1 else { return false }
         return isReloadable && !entries.hasStoredWrittenValue.load(ordering: .relaxed)
+    }
+
+    package func declareReloadable() {
+        isDeclaredReloadable.store(true, ordering: .relaxed)
     }
 
     /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
