@@ -112,7 +112,7 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     /// The maximum number of discovered addresses to keep, 1...65,536.
     package var candidatesMax = 4_096
-    /// The interval between discovery lookups until this peer first contacts a member. Later lookups use `resolveEveryPartial` if any
+    /// The interval between discovery lookups while this peer has no other member. Other lookups use `resolveEveryPartial` if any
     /// discovered address is not matched to a member, and `resolveEvery` otherwise. All three intervals have 10 % jitter.
     package var resolveEveryAlone: Duration = .seconds(5)
     package var resolveEveryPartial: Duration = .seconds(15)

@@ -11,7 +11,7 @@ extension GossipMachine {
     }
 
     private var resolvePeriod: Duration {
-        if !hadContact {
+        if !hadContact || !hasOtherPresentMember {
             return configuration.resolveEveryAlone
         }
         let hasUnknownSeeds = seeds.values.contains { !$0.isKnown }

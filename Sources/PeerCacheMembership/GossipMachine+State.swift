@@ -184,6 +184,8 @@ extension GossipMachine {
         struct Failure: Sendable {
             var since: Instant
             var cause: UnreachedAddress.Cause
+            /// Whether the address has belonged to a member.
+            var followsMember: Bool
         }
 
         var dialAt: Instant

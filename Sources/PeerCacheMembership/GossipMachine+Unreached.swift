@@ -2,8 +2,10 @@ internal import PeerCacheCore
 
 /// Decides whether a lone peer has reason to doubt that it is the only instance (`membership.md, "Peers in doubt"`).
 extension GossipMachine {
-    /// How long dials may fail after the search has ended. Discovery lists a successor before it listens, and a lost machine for a while.
-    private static let unreachedGrace = Duration.seconds(20)
+    /// How long dials may fail if a deploy can explain it. Discovery lists a successor before it listens, and a lost machine for a while.
+    private static let deployGrace = Duration.seconds(20)
+    /// How long other dials may fail. The route to a new instance can take a moment to appear.
+    private static let routingGrace = Duration.seconds(2)
 
     /// The discovered addresses that keep failing for no known reason. This is empty if another member is present.
     package var unreachedAddresses: [UnreachedAddress] {
@@ -11,7 +13,9 @@ extension GossipMachine {
         var unreached: [UnreachedAddress] = []
         for (address, seed) in seeds where seed.isListed && !seed.isKnown {
             guard let failure = seed.failure else { continue }
-            let isLasting = failure.since < searchEndsAt || now - failure.since >= Self.unreachedGrace
+            let mayBeDeploy = failure.cause == .refused || failure.followsMember
+            let grace = mayBeDeploy ? Self.deployGrace : Self.routingGrace
+            let isLasting = failure.since < searchEndsAt || now - failure.since >= grace
             if isLasting {
                 unreached.append(UnreachedAddress(address: address, cause: failure.cause))
             }
@@ -19,16 +23,18 @@ extension GossipMachine {
         return unreached
     }
 
-    private var hasOtherPresentMember: Bool { members.values.contains(where: isOtherPresentMember) }
+    var hasOtherPresentMember: Bool { members.values.contains(where: isOtherPresentMember) }
 
     /// Records a failed dial, if its address is a seed. O(members).
     mutating func recordSeedFailure(at address: PeerAddress, outcome: ConnectionOutcome) {
         guard var seed = seeds[address], !seed.isKnown else { return }
-        guard let cause = Self.cause(of: outcome, at: address), !hasLastMemberExited(at: address, seed) else {
+        let member = latestMember(at: address, seed)
+        let hasExited = member?.status == .left || member?.cause == .crashed
+        guard let cause = Self.cause(of: outcome, at: address), !hasExited else {
             seeds.change(address) { $0.failure = nil }
             return
         }
-        seed.failure = Seed.Failure(since: seed.failure?.since ?? now, cause: cause)
+        seed.failure = Seed.Failure(since: seed.failure?.since ?? now, cause: cause, followsMember: member != nil)
         seeds[address] = seed
 
         // A cluster's lookups are rare, so a survivor would not notice in time that the address is no longer listed.
@@ -53,10 +59,8 @@ extension GossipMachine {
         }
     }
 
-    /// Whether the latest member at the address has left, or is confirmed to have crashed.
-    private func hasLastMemberExited(at address: PeerAddress, _ seed: Seed) -> Bool {
+    private func latestMember(at address: PeerAddress, _ seed: Seed) -> Member? {
         let occupants = members.values.filter { $0.record.address == address || $0.record.id == seed.lastResponder }
-        guard let latest = occupants.max(by: { $0.record.started < $1.record.started }) else { return false }
-        return latest.status == .left || latest.cause == .crashed
+        return occupants.max { $0.record.started < $1.record.started }
     }
 }
