@@ -64,6 +64,10 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var isOutOfContact: Bool { !isHeld && state.withLock { $0.lease.isCutOff } }
 
+    var isWaitingAsMinority: Bool { state.withLock { $0.lease.isWaitingAsMinority } }
+
+    var isResumingAsMinority: Bool { state.withLock { $0.lease.isResumingAsMinority } }
+
     /// Whether writes have stopped, but would resume without a takeover if a renewal arrived.
     var isAwaitingRenewal: Bool { !allowsWrites && state.withLock { $0.lease.status != .lapsed } }
 

@@ -84,6 +84,10 @@ extension Replicator {
             reply.reject(.notReplica)
             return
         }
+        guard prepareToSendSlots() else {
+            reply.send(.rejected(.overloaded))
+            return
+        }
         send(part, reply, withExpired: withExpired, since: since) {
             let stillSendableCount = sendablePart()?.slots.count ?? 0
             return stillSendableCount >= part.slots.count
@@ -113,7 +117,9 @@ extension Replicator {
         since: ClockReading = .zero,
         if isValid: () -> Bool = { true }
     ) {
-        guard let batch = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else {
+        // The receiver would serve unchecked values. Without them, it asks the tier.
+        let checkedPart = pull.skipping(resumption.withheldCacheNames)
+        guard let batch = slotExchange.transferBatch(checkedPart, withExpired: withExpired, since: since) else {
             reply.reject(.notReplica)
             return
         }

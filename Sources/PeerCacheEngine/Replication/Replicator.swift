@@ -7,6 +7,8 @@ package final class Replicator: Sendable {
         package var voterSlots: [QuorumSizes: SlotSet] = [:]
         /// The timer for the machine's next deadline.
         var timer: (task: UInt64, firesAt: MonotonicTime)?
+        /// The lease generation in which this peer last dropped the values that a majority may have changed.
+        var droppedGeneration: UInt64?
     }
 
     /// Inputs from event loops, which must not wait for the machine's lock.
@@ -251,6 +253,7 @@ package final class Replicator: Sendable {
     package func startOver(as me: PeerID) {
         state.withLock { state in
             state.machine.reset(as: me)
+            state.droppedGeneration = nil
             resumption.cancel()
             resumedMinorityFlag.store(false, ordering: .releasing)
             unfencedSlots.withLock { $0 = SlotSet() }
@@ -265,6 +268,27 @@ package final class Replicator: Sendable {
         }
     }
 
+    // MARK: Minorities
+
+    /// Returns whether another member may copy this peer's slots now. That member may serve before this peer resumes, for example if
+    /// this peer is leaving. A waiting minority therefore drops its old values first.
+    func prepareToSendSlots() -> Bool {
+        state.withLock { state in
+            if lease.isWaitingAsMinority {
+                dropOldValues(&state)
+            }
+            return !resumption.delaysTakeover
+        }
+    }
+
+    private func dropOldValues(_ state: inout State) {
+        let generation = lease.generation
+        guard state.droppedGeneration != generation else { return }
+        state.droppedGeneration = generation
+        reloadableValues.discard()
+        resumption.begin()
+    }
+
     // MARK: Effects
 
     private func step(_ input: ReplicaMachine.Input, _ state: inout State) -> [ReplicaMachine.Effect] {
@@ -272,10 +296,10 @@ package final class Replicator: Sendable {
         if state.machine.isFetching {
             state.machine.hasCachesToRescue = !reloadableCaches.isEmpty && !cacheOnlyCaches.isEmpty
         }
-        if case .leaseStatus(.heldInIsolation) = input {
-            reloadableValues.discard()
-            resumption.begin()
+        if case .leaseStatus = input, lease.isResumingAsMinority {
+            dropOldValues(&state)
         }
+        let wasSeparated = state.machine.isSeparated
         state.machine.isDroppingOldValues = resumption.delaysTakeover
         state.machine.handle(input, now: cluster.clock.now(), isEmpty: store.isEmpty, into: &effects)
         let isAwaitingOrigin = state.machine.isAwaitingOrigin
@@ -283,7 +307,7 @@ package final class Replicator: Sendable {
         apply(effects, state)
         // This follows `apply`, so that a merge has stopped the slots before their old values are trusted again.
         resumedMinorityFlag.store(state.machine.isResumedMinority, ordering: .releasing)
-        if !state.machine.isSeparated {
+        if wasSeparated, !state.machine.isSeparated {
             resumption.cancel()
         }
         return effects

@@ -44,6 +44,11 @@ final class Resumption: Sendable {
         isUnfinished.load(ordering: .acquiring) && cache.requiresTier
     }
 
+    var withheldCacheNames: [[UInt8]] {
+        guard isUnfinished.load(ordering: .acquiring) else { return [] }
+        return cachesToCompare.filter { $0.descriptor.requiresTier }.map(\.descriptor.nameBytes)
+    }
+
     /// Call this before the lease becomes valid again.
     func begin() {
         let phase: Phase = cachesToCompare.isEmpty ? .idle : .comparing

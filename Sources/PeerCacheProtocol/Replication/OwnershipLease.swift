@@ -53,8 +53,8 @@ package struct OwnershipLease: Sendable {
     private var members = SortedMap<PeerID, Voter>()
     /// Whether this peer has finished searching for its cluster. It cannot hold the lease before that.
     private var hasJoined = false
-    /// Whether this peer has dropped the unresponsive members, so that it next regains the lease as `heldInIsolation`.
-    private var isIsolated = false
+    /// The status with which this peer next regains the lease, if it has dropped the unresponsive members.
+    private var statusWithoutMajority: Status?
     private var tickedAt = MonotonicTime.distantPast
     /// The time of the first tick after the last pause or suspension.
     private var awakeSince = MonotonicTime.distantPast
@@ -71,6 +71,8 @@ package struct OwnershipLease: Sendable {
     private var handledGeneration: UInt64 = 0
     /// The value of ``generation`` just after this peer last resumed from a long pause.
     private var resumedGeneration: UInt64 = 0
+    /// The value of ``generation`` just after this peer last regained the lease by dropping members.
+    private var minorityGeneration: UInt64 = 0
 
     /// - Parameters:
     ///   - duration: How long a renewal is valid after it was sent.
@@ -106,6 +108,19 @@ package struct OwnershipLease: Sendable {
 
     /// Whether this peer knows that it is out of contact with the majority.
     package var isCutOff: Bool { status == .lapsed || tickedAt >= readExpiry }
+
+    /// Whether the ``pendingChange`` continues without the former majority. Even if its members have restarted since, they may have
+    /// served without this peer before that.
+    package var isResumingAsMinority: Bool { minorityGeneration > handledGeneration }
+
+    /// Whether this peer has declared a majority dead, and has not finished resuming.
+    package var isWaitingAsMinority: Bool {
+        if statusWithoutMajority != nil || isResumingAsMinority {
+            return true
+        }
+        let bestCase = majorityTime { voter in voter.lostAt == nil ? .distantFuture : .distantPast }
+        return bestCase == .distantPast
+    }
 
     /// The unhandled change, if any. The driver passes the change's inputs to the `ReplicaMachine`, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {
@@ -236,7 +251,8 @@ package struct OwnershipLease: Sendable {
         let hasTimedOut = now - lastLoss >= isolationTimeout
         guard hasTimedOut || haveAllMissingMembersRestarted(now: now) else { return }
         members.removeAll { _, voter in voter.lostAt != nil }
-        isIsolated = isIsolated || hasTimedOut
+        let isIsolated = hasTimedOut || statusWithoutMajority == .heldInIsolation
+        statusWithoutMajority = isIsolated ? .heldInIsolation : .held
         updateExpiry()
     }
 
@@ -270,8 +286,11 @@ package struct OwnershipLease: Sendable {
             status = .lapsed
             return
         }
-        status = isIsolated ? .heldInIsolation : .held
-        isIsolated = false
+        if statusWithoutMajority != nil {
+            minorityGeneration = generation
+        }
+        status = statusWithoutMajority ?? .held
+        statusWithoutMajority = nil
         followView(now: now)
         updateExpiry()
     }

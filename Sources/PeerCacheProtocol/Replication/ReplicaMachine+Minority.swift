@@ -17,7 +17,7 @@ extension ReplicaMachine {
     private var groupSize: Int { present.count + 1 }
 
     /// Whether a finished round must be repeated, because this peer or a member that has data is not ready to resume. A leaving owner
-    /// does not count, because its data would be lost.
+    /// does not count, because its data would be lost. It drops its old values when they are requested.
     func mustWaitForMinority(_ round: Takeover) -> Bool {
         if isDroppingOldValues {
             return true
