@@ -46,10 +46,11 @@ import Testing
             try await ClusterClock.sleep(for: .seconds(3))
 
             let hasSettled = Lock(false)
+            let isDone: @Sendable () -> Bool = { hasSettled.withLock { $0 } }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for key in lateKeys(of: cache) {
                     group.addTask {
-                        try await Self.writeAndRead(key, in: cache, until: { hasSettled.withLock { $0 } })
+                        try await Self.writeAndRead(key, in: cache, until: isDone)
                     }
                 }
                 _ = try await cluster.add(2)
