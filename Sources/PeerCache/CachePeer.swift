@@ -18,7 +18,6 @@ public final class CachePeer: Service, Sendable {
     let hashKey: HashKey
     package let engine: Engine
     let voters: VoterDriver
-    let quorumAgreement: QuorumAgreement
     /// `tier` and `regions` are nil if they are not configured or if this peer is an observer.
     let tier: Tier?
     let regions: Regions?
@@ -97,7 +96,6 @@ public final class CachePeer: Service, Sendable {
         voters = VoterDriver(cluster: cluster, caches: caches, replicator: engine.replicator, configuration: validated.voters) {
             [weak updater = engine.updater] in updater?.cachesChanged(isStrict: true)
         }
-        quorumAgreement = QuorumAgreement(cluster: cluster, caches: caches, minimumPeers: validated.voters.minimumPeers)
         let tierSettings = cluster.isObserver ? nil : configuration.tier
         tier = try tierSettings.map { settings in
             Tier(
@@ -136,15 +134,17 @@ public final class CachePeer: Service, Sendable {
             caches: caches,
             links: engine.links,
             dependencies: engine.dependencies,
-            quorumAgreement: quorumAgreement,
             isObserver: cluster.isObserver,
             storeBytes: store.memory.limit
         ) { [weak self] name, options, types in
             self?.register(name, options: options, types: types, loader: nil)
         }
+        let carrier = CacheCarrier(cluster: cluster, caches: caches) { [weak self] local, support in
+            self?.makeCarriedCache(beside: local, support: support)
+        }
         let plugins: [(any Plugin)?] = [
             hosting,
-            quorumAgreement,
+            carrier,
             voters,
             VoterServer(voters: voters, callers: callers, hashKey: hashKey),
             LockServer(callers: callers),

@@ -37,6 +37,8 @@ package enum PluginEvent {
     case connectionOpened(PeerConnection)
     /// A connection has closed, and all messages that arrived on it have been handled.
     case connectionClosed(PeerConnection)
+    /// This peer has registered a cache, or has begun to host it. It may be sent on an event loop.
+    case cacheAdded(UntypedCache)
     /// The peer continues under a new id, with an empty store.
     case newIdentity(PeerID)
     /// The clock has moved backwards. Existing stamps would win against new ones, so they must be discarded.

@@ -38,7 +38,7 @@ struct LocalVoter: Sendable {
     }
 
     private func mayVote(on slot: Slot, placement: UInt64) -> Bool {
-        !cache.isSuspended && votes.requestVote(on: slot, placement: placement)
+        votes.requestVote(on: slot, placement: placement)
     }
 
     /// Returns the key's state in the local store, without its value.

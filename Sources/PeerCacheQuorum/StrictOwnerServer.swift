@@ -10,7 +10,7 @@ enum StrictOwnerServer {
             load(request, intent: intent.knowing(known))
         case .refresh(let stamp):
             refresh(request, above: stamp)
-        case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
+        case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _, _):
             let responder = request.cache.responder
             let hasResponded = responder.respondWithStoredValue(to: request, orExpired: allowsExpired)
             if !hasResponded {

@@ -297,7 +297,7 @@ package final class VoterDriver: Plugin {
     private func apply(_ effects: [VoterMachine.Effect], to voter: inout Voter, replicatorState: inout Replicator.State) {
         let sizes = voter.quorumSizes
         replicatorState.voterSlots[sizes] = voter.machine.storedSlots
-        let strictCaches = caches.all.filter(\.descriptor.isStrict)
+        let strictCaches = caches.strict
         let cacheIndices = strictCaches.filter { $0.descriptor.quorumSizes == sizes }.map(\.index)
         for effect in effects {
             switch effect {

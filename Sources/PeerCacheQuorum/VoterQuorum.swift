@@ -36,8 +36,8 @@ struct VoterQuorum: Sendable {
         voters.count < sizes.votersMin && routing.view?.member(cluster.me)?.record.withholdsWeight == true
     }
 
-    /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first, if the
-    /// cache is suspended, or if the policy gives up on so many voters that no quorum is left.
+    /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first, or if
+    /// the policy gives up on so many voters that no quorum is left.
     private func withQuorumRetries<Result>(
         on hash: UInt64,
         deadline: MonotonicTime,
@@ -46,7 +46,6 @@ struct VoterQuorum: Sendable {
     ) async throws -> Result? {
         var backoff = Self.backoffMin
         while true {
-            guard !cache.isSuspended else { return nil }
             let routing = cluster.routing
             let voters = voters(of: hash, routing)
             if cluster.isObserver {
@@ -69,13 +68,6 @@ struct VoterQuorum: Sendable {
     }
 
     func noQuorumError(to operation: String) -> EngineError {
-        if cache.isSuspended {
-            return EngineError(
-                .quorumUnavailable,
-                "Cache \"\(cache.name)\" is suspended until all peers register it with the same copies, readFrom and ackedBy. "
-                    + "Nothing was changed."
-            )
-        }
         let event = "Cache \"\(cache.name)\": too few of the key's \(sizes.copies) voters are reachable for a \(operation) quorum."
         return EngineError(.quorumUnavailable, cluster.explain("\(event) Nothing was changed."))
     }

@@ -16,9 +16,7 @@ package struct VoterServer: Plugin {
         let placement: UInt64
 
         /// Check this both before and after casting a vote.
-        var isVoting: Bool {
-            cache?.descriptor.isSuspended != true && votes.requestVote(on: Slot(hash: hash), placement: placement)
-        }
+        var isVoting: Bool { votes.requestVote(on: Slot(hash: hash), placement: placement) }
     }
 
     private let voters: VoterDriver

@@ -1,5 +1,4 @@
 internal import PeerCacheEngine
-internal import PeerCacheQuorum
 
 /// Hosts the primary-backup caches that are registered only on other peers. To host a cache means to store and serve a share of its keys,
 /// without a loader. This peer learns about such caches from announcements. Every peer announces its caches on each new connection. It also
@@ -8,7 +7,6 @@ struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
     let dependencies: DependencyGraph
-    let quorumAgreement: QuorumAgreement
     let isObserver: Bool
     /// The configured size of this peer's store.
     let storeBytes: Int
@@ -96,7 +94,6 @@ struct CacheHosting: Plugin {
     }
 
     private func handleAnnouncement(of cache: WireCache, from connection: PeerConnection) {
-        quorumAgreement.recordAnnouncement(of: cache, from: connection)
         let isNewlyHosted = host(cache) != nil
         linkToReplacedCache(cache)
         guard let known = registeredCache(for: cache) else { return }

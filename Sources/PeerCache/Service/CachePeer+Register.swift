@@ -34,7 +34,8 @@ extension CachePeer {
         let quorumSizes = mayVote ? options.quorumSizes : nil
         let votes = quorumSizes.flatMap { voters.votes(of: $0) }
         let secret = hashKey.hashSecret(cache: name)
-        let hadRenewedEntries = engine.caches[name]?.descriptor.renewsNearEntries ?? false
+        let replaced = engine.caches[name]
+        let hadRenewedEntries = replaced?.descriptor.renewsNearEntries ?? false
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
             var definition = CacheDefinition(
                 name: name,
@@ -63,9 +64,12 @@ extension CachePeer {
         if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
             engine.coherence.invalidateAll()
         }
+        if let replaced {
+            releaseEntries(of: replaced, succeededBy: cache)
+        }
         recordRelations(of: name, options: options)
         logSurprisingOptions(options, of: cache, types: types, loader: loader)
-        quorumAgreement.cacheAdded(cache)
+        engine.plugins.send(.cacheAdded(cache))
         updatePlacement(for: cache, types: types)
         return cache
     }

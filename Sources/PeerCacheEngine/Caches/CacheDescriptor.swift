@@ -43,7 +43,6 @@ package final class CacheDescriptor: Sendable {
     /// These options are enabled if any registration enables them. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
     private let hasSecretKeys: Atomic<Bool>
     private let requiresResponse: Atomic<Bool>
-    private let suspension = Atomic<Bool>(false)
 
     init(_ definition: CacheDefinition, cluster: Cluster) {
         name = definition.name
@@ -89,13 +88,6 @@ package final class CacheDescriptor: Sendable {
     package var isStrict: Bool { quorumSizes != nil }
     package var keysAreSecret: Bool { hasSecretKeys.load(ordering: .relaxed) }
     package var throwsIfUnreachable: Bool { requiresResponse.load(ordering: .relaxed) }
-
-    /// Whether this strict cache must not be used, because the peers disagree about its quorum sizes.
-    package var isSuspended: Bool { suspension.load(ordering: .sequentiallyConsistent) }
-
-    package func setSuspended(_ isSuspended: Bool) {
-        suspension.store(isSuspended, ordering: .sequentiallyConsistent)
-    }
 
     /// Enables the two options that session stores need for safety. They are the only options that an untyped registration can change on an
     /// existing cache. This also applies if only other peers have registered that cache.

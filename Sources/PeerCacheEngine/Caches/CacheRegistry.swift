@@ -5,6 +5,7 @@
 package final class CacheRegistry: Sendable {
     private struct State {
         var all: [UntypedCache] = []
+        var carried: [UntypedCache] = []
         var byIndex: [CacheIndex: UntypedCache] = [:]
         /// All caches by name, including those whose registration has failed.
         var byName: [String: UntypedCache] = [:]
@@ -21,9 +22,10 @@ package final class CacheRegistry: Sendable {
             released += caches.map { ReleasedCache($0) }
         }
 
-        /// Adds a valid cache to the indices. It takes the place of an earlier cache with the same index in the store.
+        /// Adds a valid cache to the indices. It takes the place of an earlier cache with the same name.
         mutating func activate(_ cache: UntypedCache, named name: String) {
-            if let position = all.firstIndex(where: { $0.index == cache.index }) {
+            carried.removeAll { $0.name == name && $0.descriptor.quorumSizes == cache.descriptor.quorumSizes }
+            if let position = all.firstIndex(where: { $0.name == name }) {
                 release([all[position]])
                 all[position] = cache
             } else {
@@ -140,7 +142,6 @@ package final class CacheRegistry: Sendable {
                     keysAreSecret: replaced.descriptor.keysAreSecret,
                     throwsIfUnreachable: replaced.descriptor.throwsIfUnreachable
                 )
-                cache.descriptor.setSuspended(Self.mustDistrustEntries(of: replaced, in: cache))
             }
             if let failure = cache.descriptor.failure {
                 state.firstError = state.firstError ?? failure
@@ -151,11 +152,34 @@ package final class CacheRegistry: Sendable {
         }
     }
 
-    /// Whether a strict cache takes over entries that its quorums have not written. It then starts suspended, so that they are cleared.
-    private static func mustDistrustEntries(of replaced: UntypedCache, in cache: UntypedCache) -> Bool {
-        let isListening = cache.cluster.lifecycle.transport != nil
-        guard cache.descriptor.isStrict, isListening, !cache.cluster.isObserver else { return false }
-        return replaced.descriptor.isSuspended || replaced.descriptor.quorumSizes != cache.descriptor.quorumSizes
+    /// The strict caches that this peer knows with other options, and whose entries it only passes on from one voter to the next.
+    /// They are in ``byIndex``, but neither in ``all`` nor found by the subscripts.
+    package var carried: [UntypedCache] { state.withLock { $0.carried } }
+
+    /// The strict caches that this peer has registered or carries.
+    package var strict: [UntypedCache] {
+        let stored = state.withLock { $0.all + $0.carried }
+        return stored.filter(\.descriptor.isStrict)
+    }
+
+    package func carriedCache(named name: String, with sizes: QuorumSizes) -> UntypedCache? {
+        carried.first { $0.name == name && $0.descriptor.quorumSizes == sizes }
+    }
+
+    /// Returns the index of a cache, and those of the carried caches with its name. A removal of many values must reach all of them.
+    func indices(sharingNameWith cache: CacheDescriptor) -> [CacheIndex] {
+        let namesakes = carried.filter { $0.name == cache.name }
+        return [cache.index] + namesakes.map(\.index)
+    }
+
+    /// Adds a carried cache, unless another thread has carried or registered it in the meantime.
+    package func carry(_ cache: UntypedCache) {
+        state.withLock { state in
+            guard let local = state.byName[cache.name], local.descriptor.quorumSizes != cache.descriptor.quorumSizes else { return }
+            guard state.byIndex[cache.index] == nil else { return }
+            state.carried.append(cache)
+            state.byIndex[cache.index] = cache
+        }
     }
 
     /// Breaks the reference cycles between the registry and its caches. The application's existing cache handles keep working.

@@ -21,8 +21,9 @@ extension Cluster {
         orExpired: Bool = false,
         onlyIfSmall: Bool = false
     ) async -> FetchResult {
-        let request = cache.message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes)
-        return switch await call(replica, request, timeout: timeout) {
+        let request = Request.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall, quorumSizes: cache.quorumSizes)
+        let message = cache.message(request, key: key.bytes)
+        return switch await call(replica, message, timeout: timeout) {
         case .value(let found, _, _) where clock.accepts(found.stamp):
             .found(found)
         case .absent(let known, _, _) where clock.accepts(known):

@@ -3,6 +3,7 @@ package final class BulkRemover: Sendable {
     private let cluster: Cluster
     private let lease: LeaseKeeper
     private let cache: CacheDescriptor
+    private let caches: CacheRegistry
     private let store: ByteStore
     private let near: NearStore
     private let coherence: NearCoherence
@@ -16,6 +17,7 @@ package final class BulkRemover: Sendable {
         cluster: Cluster,
         lease: LeaseKeeper,
         cache: CacheDescriptor,
+        caches: CacheRegistry,
         store: ByteStore,
         near: NearStore,
         coherence: NearCoherence,
@@ -26,6 +28,7 @@ package final class BulkRemover: Sendable {
         self.cluster = cluster
         self.lease = lease
         self.cache = cache
+        self.caches = caches
         self.store = store
         self.near = near
         self.coherence = coherence
@@ -49,8 +52,10 @@ package final class BulkRemover: Sendable {
     }
 
     /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
-    package func clearLocally(upTo stamp: Stamp) {
-        store.raiseClearWatermark(cache.index, to: stamp)
+    func clearLocally(upTo stamp: Stamp) {
+        for index in caches.indices(sharingNameWith: cache) {
+            store.raiseClearWatermark(index, to: stamp)
+        }
         near.raiseClearWatermark(cache.index.value, to: stamp)
         if cache.renewsNearEntries {
             coherence.bulkInvalidations.withLock { $0.recordClear(of: cache.nameBytes, through: stamp.clock) }
@@ -64,7 +69,9 @@ package final class BulkRemover: Sendable {
 
     /// Applies removals to this peer's store, near cache and running loads.
     func removeLocally(_ records: [TagRemovalRecord]) {
-        store.removeTags(records, in: cache.index)
+        for index in caches.indices(sharingNameWith: cache) {
+            store.removeTags(records, in: index)
+        }
         if cache.renewsNearEntries {
             coherence.bulkInvalidations.withLock { $0.recordRemovals(records, in: cache.nameBytes) }
         }

@@ -51,6 +51,23 @@ extension Replicator {
     ///   - postponed: The names of the caches that a batch must leave unchanged.
     private func makeSlotExchange(under future: Placement?, without postponed: [[UInt8]] = []) -> SlotExchange {
         let includedCaches = caches.all.filter { !postponed.contains($0.descriptor.nameBytes) }
+        return makeSlotExchange(of: includedCaches, otherStrictCaches: caches.carried, under: future)
+    }
+
+    /// Returns an exchange that knows only the strict caches with these quorum sizes. A local cache that has the same name but other
+    /// options says nothing about their writes.
+    package func voterExchange(for sizes: QuorumSizes) -> SlotExchange {
+        let strictCaches = caches.strict
+        let included = strictCaches.filter { $0.descriptor.quorumSizes == sizes }
+        let others = strictCaches.filter { $0.descriptor.quorumSizes != sizes }
+        return makeSlotExchange(of: included, otherStrictCaches: others, under: nil)
+    }
+
+    private func makeSlotExchange(
+        of includedCaches: [UntypedCache],
+        otherStrictCaches: [UntypedCache],
+        under future: Placement?
+    ) -> SlotExchange {
         let exchangedCaches = includedCaches.map { cache in
             SlotExchange.Cache(
                 index: cache.index,
@@ -65,7 +82,14 @@ extension Replicator {
         let routing = cluster.routing
         let now = cluster.clock.tick()
         let placement = future ?? routing.placement
-        return SlotExchange(store: store, me: routing.me, placement: placement, caches: exchangedCaches, now: now) { stamp in
+        return SlotExchange(
+            store: store,
+            me: routing.me,
+            placement: placement,
+            caches: exchangedCaches,
+            otherStrictCaches: otherStrictCaches.map(\.index),
+            now: now
+        ) { stamp in
             self.cluster.clock.accepts(stamp)
         }
     }

@@ -11,12 +11,14 @@ extension Replicator {
                 try serveReport(message, placement: placement, callers: callers)
             case .compare:
                 try serveComparison(message, callers: callers)
-            case .pull(let isTakeover, let withExpired, let since, let placement):
+            case .pull(let isTakeover, let withExpired, let since, let placement, let sizes):
                 let pull = try PayloadDecoder.pull(message.body)
                 if isTakeover {
                     callers.offload(reply.connection) { [self] in
                         serveTakeover(pull, reply, withExpired: withExpired, since: since, placement: placement)
                     }
+                } else if let sizes {
+                    serveVoter(pull, reply, sizes: sizes)
                 } else {
                     send(pull, reply, withExpired: withExpired)
                 }
@@ -92,6 +94,17 @@ extension Replicator {
             let stillSendableCount = sendablePart()?.slots.count ?? 0
             return stillSendableCount >= part.slots.count
         }
+    }
+
+    private func serveVoter(_ pull: PullRequest, _ reply: Reply, sizes: QuorumSizes) {
+        // A voter that knows one of these caches with other options asks to skip it, but needs the stamps for its watermarks.
+        var pull = pull
+        pull.skipped = []
+        guard let batch = voterExchange(for: sizes).transferBatch(pull, withExpired: true) else {
+            reply.reject(.notReplica)
+            return
+        }
+        reply.send(.body(ByteBuffer(bytes: batch)))
     }
 
     /// - Parameter makeBody: Returns the body of the response. If it returns `nil`, the request is refused and its sender asks again later.

@@ -24,7 +24,7 @@ final class ListingServer: Sendable {
         let incomplete = Slot.all.filter { slot in
             guard routing.isReplica(slot, copies: copies) else { return false }
             if let strictSupport {
-                return cache.isSuspended || !strictSupport.isVoting(on: slot, placement: placement)
+                return !strictSupport.isVoting(on: slot, placement: placement)
             }
             return replicator.availability(of: slot) != .owner
         }

@@ -82,7 +82,9 @@ struct RemovalServer: Sendable {
     private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {
         cache.bulkRemover.catchUp(with: records.filter { $0.tag != .wildcard })
         guard let missed = records.first(where: { $0.tag == .wildcard }) else { return }
-        store.removeAllTaggedValues(in: cache.index, through: missed.clock)
+        for index in caches.indices(sharingNameWith: cache.descriptor) {
+            store.removeAllTaggedValues(in: index, through: missed.clock)
+        }
         cache.nearCache.near.markPossiblyStale(cache: cache.index.value)
         if cache.descriptor.renewsNearEntries {
             cache.nearCache.coherence.invalidateAll()

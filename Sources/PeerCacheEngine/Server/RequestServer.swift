@@ -54,7 +54,9 @@ final class RequestServer: MessageHandler {
                 Self.serve(request)
             }
         case .getFromReplica, .fetch:
-            if let request = request(isForOwner: false) {
+            if let carried = carriedCache(for: message) {
+                Self.serve(CacheRequest(message, cache: carried, callers: callers))
+            } else if let request = request(isForOwner: false) {
                 Self.serve(request)
             }
         case .replicate(let stamp):
@@ -105,6 +107,12 @@ final class RequestServer: MessageHandler {
         }
     }
 
+    private func carriedCache(for message: IncomingMessage) -> UntypedCache? {
+        guard case .fetch(_, _, let sizes?) = message.request else { return nil }
+        let carried = caches.carriedCache(named: String(decoding: message.cache, as: UTF8.self), with: sizes)
+        return carried?.descriptor.acceptsFingerprint(types: message.fingerprint) == true ? carried : nil
+    }
+
     private static func serve(_ request: CacheRequest) {
         let cache = request.cache
         let owner = cache.ownerServer
@@ -126,7 +134,7 @@ final class RequestServer: MessageHandler {
             owner.serveGetMany(request, loadedBy: loader, usesNear: usesNear)
         case .getFromReplica(let allowsExpired):
             cache.replicaServer.serveAsReplica(request, allowsExpired: allowsExpired)
-        case .fetch(let allowsExpired, let onlyIfSmall):
+        case .fetch(let allowsExpired, let onlyIfSmall, _):
             cache.statistics.counters.add(.served)
             if !cache.responder.respondWithStoredValue(to: request, orExpired: allowsExpired, onlyIfSmall: onlyIfSmall) {
                 cache.responder.respondWithMiss(to: request)

@@ -28,7 +28,7 @@ extension ByteStore {
     /// - Parameters:
     ///   - withExpired: Whether to include expired values. Pass `true` if the requester keeps expired values.
     ///   - since: Entries that are older than this clock reading are omitted, because the requester already has them.
-    ///   - name: Returns a cache's name on the wire.
+    ///   - name: Returns a cache's name on the wire. A cache whose name is empty is left out.
     package func transferBatch(
         _ request: PullRequest,
         now: Tick,
@@ -50,7 +50,7 @@ extension ByteStore {
         if withExpired, batch.hasWatermarks {
             // The batch may also contain some buckets of the first unfinished slot.
             let includedSlots = request.slots.prefix(end.finishedSlotCount + 1)
-            for (cache, stamp) in cacheWatermarks(of: includedSlots) {
+            for (cache, stamp) in cacheWatermarks(of: includedSlots) where !name(cache).isEmpty {
                 if isStrict(cache) {
                     strictWatermarks.append((name(cache), stamp))
                 } else {
@@ -130,6 +130,7 @@ extension ByteStore {
         }
         guard let bucketWatermark, checksum == expected else { return false }
         batch.markUnchanged()
+        cacheWatermarks.removeAll { name($0.0).isEmpty }
         batch.end(bucket, watermark: bucketWatermark, cacheWatermarks: cacheWatermarks, name: name)
         return true
     }
@@ -149,13 +150,14 @@ extension ByteStore {
             valueBytesMax: { batch.valueBytesMax },
             cacheWatermark: { cache, stamp in cacheWatermarks.append((cache, stamp)) }
         ) { id, key, info, value in
-            if selection.isSkipped(id.cache) {
+            if selection.isSkipped(id.cache) || name(id.cache).isEmpty {
                 batch.skipEntry()
             } else if info.stamp.clock >= selection.since {
                 batch.add(cache: id.cache, key: key, content: value, info: info) { name(id.cache) }
             }
         }
         guard let bucketWatermark else { return false }
+        cacheWatermarks.removeAll { name($0.0).isEmpty }
         batch.end(bucket, watermark: bucketWatermark, cacheWatermarks: cacheWatermarks, name: name)
         return true
     }

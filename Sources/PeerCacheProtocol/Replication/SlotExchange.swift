@@ -40,16 +40,28 @@ package final class SlotExchange {
     private let placement: Placement
     private let ownIndex: Int?
     private let caches: [Cache]
+    private let otherStrictCaches: [CacheIndex]
     private var byIndex: [Cache?] = []
     private lazy var byName = Dictionary(caches.map { ($0.name, $0.index) }) { first, _ in first }  // Used only for lookups.
     private let now: Tick
     private let accepts: (Stamp) -> Bool
 
-    /// - Parameter accepts: Returns false for a stamp that is too far in the future.
-    package init(store: ByteStore, me: PeerID, placement: Placement, caches: [Cache], now: Tick, accepts: @escaping (Stamp) -> Bool) {
+    /// - Parameters:
+    ///   - otherStrictCaches: The store's strict caches that are not exchanged, and whose watermarks must stay unchanged.
+    ///   - accepts: Returns false for a stamp that is too far in the future.
+    package init(
+        store: ByteStore,
+        me: PeerID,
+        placement: Placement,
+        caches: [Cache],
+        otherStrictCaches: [CacheIndex] = [],
+        now: Tick,
+        accepts: @escaping (Stamp) -> Bool
+    ) {
         self.store = store
         self.placement = placement
         self.caches = caches
+        self.otherStrictCaches = otherStrictCaches
         self.now = now
         self.accepts = accepts
         ownIndex = placement.index(of: me)
@@ -71,7 +83,7 @@ package final class SlotExchange {
     }
 
     private func isStrict(_ cache: CacheIndex) -> Bool {
-        self[cache]?.quorumSizes != nil
+        self[cache]?.quorumSizes != nil || otherStrictCaches.contains(cache)
     }
 
     // MARK: Reports
@@ -137,7 +149,8 @@ package final class SlotExchange {
     private func needsSkippedEntries(of request: PullRequest, quorumSizes: QuorumSizes?) -> Bool {
         let ranks = request.slots.map { placement.rank(of: ownIndex, in: $0) }
         return request.skipped.contains { skipped in
-            guard let index = byName[skipped.name], let cache = self[index] else { return true }
+            // A voter's exchange lacks the caches that the voter does not need.
+            guard let index = byName[skipped.name], let cache = self[index] else { return quorumSizes == nil }
             let neededPositions = ~Self.skippedPositions(of: cache, ranks: ranks, quorumSizes: quorumSizes)
             return skipped.positions & neededPositions != 0
         }

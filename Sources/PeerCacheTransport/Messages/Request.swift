@@ -19,7 +19,8 @@ package enum Request: Sendable {
     /// Reads a stored value at the owner that the sender succeeds. Returns `value`, or `notOwner` after a miss or the takeover's fence.
     case getFromPreviousOwner
     /// Reads the receiver's stored entry, even if the receiver is out of sync. Returns `value` or `absent`.
-    case fetch(allowsExpired: Bool, onlyIfSmall: Bool)
+    /// The quorum sizes select a strict cache that the receiver only carries.
+    case fetch(allowsExpired: Bool, onlyIfSmall: Bool, quorumSizes: QuorumSizes? = nil)
     /// Asks the owner of a key in a strict cache to reload it. There is no response.
     case refresh(above: Stamp)
     /// Asks the owner of a key to reload the value that has this stamp. Returns `absent` when the load has ended or was not needed.
@@ -75,7 +76,14 @@ package enum Request: Sendable {
     /// as are the bodies of `pull` and `compare`.
     case slotReport(placement: UInt64)
     /// Requests a batch of entries. A takeover pulls only primary-backup caches, and requires both peers to have the same placement.
-    case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: ClockReading = .zero, placement: UInt64 = 0)
+    /// A voter pulls only the strict caches that have its quorum sizes.
+    case pull(
+        isTakeover: Bool = false,
+        allowsExpired: Bool = false,
+        since: ClockReading = .zero,
+        placement: UInt64 = 0,
+        quorumSizes: QuorumSizes? = nil
+    )
     /// Compares bucket digests, and returns the buckets that differ.
     case compare
 

@@ -66,7 +66,8 @@ extension Request {
                     isTakeover: wire.has(.takeover),
                     allowsExpired: wire.has(.allowsExpired),
                     since: wire.stamp.clock,
-                    placement: wire.placement
+                    placement: wire.placement,
+                    quorumSizes: wire.quorumSizes
                 )
             case .compare:
                 .compare
@@ -111,7 +112,7 @@ extension Request {
     private static func singleRead(_ wire: WireRequest, usesNear: Bool) -> Request {
         if wire.has(.fromReplica) {
             if wire.has(.fetch) {
-                return .fetch(allowsExpired: wire.has(.allowsExpired), onlyIfSmall: wire.has(.onlyIfSmall))
+                return .fetch(allowsExpired: wire.has(.allowsExpired), onlyIfSmall: wire.has(.onlyIfSmall), quorumSizes: wire.quorumSizes)
             }
             if wire.has(.refresh) {
                 return .reload(replacing: wire.stamp, callerCanLoad: wire.has(.callerCanLoad))

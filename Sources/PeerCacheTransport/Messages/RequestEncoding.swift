@@ -85,7 +85,8 @@ extension Request {
         case .getFromPreviousOwner:
             // A peer that does not know this request decodes it as `get`, and answers only while it is the owner.
             wire.flags = .fromSuccessor
-        case .fetch(let allowsExpired, let onlyIfSmall):
+        case .fetch(let allowsExpired, let onlyIfSmall, let sizes):
+            wire.quorumSizes = sizes
             wire.flags = [.fromReplica, .fetch]
             wire.set(.allowsExpired, if: allowsExpired)
             wire.set(.onlyIfSmall, if: onlyIfSmall)
@@ -163,8 +164,9 @@ extension Request {
         case .slotReport(let placement):
             wire.kind = .slotReport
             wire.placement = placement
-        case .pull(let isTakeover, let allowsExpired, let since, let placement):
+        case .pull(let isTakeover, let allowsExpired, let since, let placement, let sizes):
             wire.kind = .pull
+            wire.quorumSizes = sizes
             wire.stamp = Stamp(clock: since, origin: 0)
             wire.placement = placement
             wire.set(.takeover, if: isTakeover)

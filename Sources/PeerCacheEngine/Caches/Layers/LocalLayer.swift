@@ -69,6 +69,7 @@ struct LocalLayer {
             cluster: cluster,
             lease: services.replicator.lease,
             cache: descriptor,
+            caches: services.replicator.caches,
             store: services.store,
             near: services.coherence.near,
             coherence: services.coherence,

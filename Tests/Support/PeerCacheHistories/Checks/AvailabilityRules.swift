@@ -51,7 +51,7 @@ package enum AvailabilityRules {
         guard case .failed = call.outcome, call.start >= history.lifetimes[call.instance].readyAt else { return false }
         // A reload needs every instance to decode the new value.
         guard call.operation.kind != .reload else { return false }
-        guard !call.mayBeSuspended else { return false }
+        guard !call.mayLackQuorum else { return false }
         let faults = history.faults.filter { $0.overlaps(call) }
         return !faults.isEmpty && faults.allSatisfy { $0.kind == .blockedPool && !$0.victims.contains(call.instance) }
     }

@@ -45,7 +45,7 @@ package enum CallRules {
         case .succeeded, .databaseFailed, .unfinished:
             false
         case .failed:
-            history.isUndisturbed(call) && !call.mayBeSuspended
+            history.isUndisturbed(call) && (!call.mayLackQuorum || history.isSteady(from: call.start, to: call.end))
         case .threw:
             true
         }

@@ -65,8 +65,8 @@ package struct Call: Sendable, CustomStringConvertible {
     package var databaseTime = Duration.zero
     /// Set if an invalidation returned while its instance had removals queued. It is the time at which the queue was next seen empty.
     package var queuedUntil: SimulatedTime?
-    /// Whether an instance had other options for the call's strict cache, which allows the call to fail.
-    var mayBeSuspended = false
+    /// Whether an instance had other options for the call's strict cache, and so counted as a failed voter.
+    var mayLackQuorum = false
 
     package init(_ operation: Operation, key: Int, instance: InstanceNumber, start: SimulatedTime) {
         self.operation = operation

@@ -10,6 +10,8 @@ final class StrictValues: Workload {
         /// A write stores the index of its call, which makes its value unique.
         var writes: [Recorder.CallIndex] = []
         var reads: [(call: Recorder.CallIndex, value: Int)] = []
+        var removals: Set<Recorder.CallIndex> = []
+        var misses: [Recorder.CallIndex] = []
         var runningWrites: [(call: Recorder.CallIndex, key: Int, writer: Instance)] = []
         var caches: [(instance: Instance, cache: Cache<Int, [UInt8]>)] = []
     }
@@ -58,7 +60,7 @@ final class StrictValues: Workload {
         return StrictValues(options: options, keyCount: 100, paddingBytes: 30_000, recorder)
     }
 
-    /// Calls may fail while the odd instance runs. They must stay linearizable, and succeed again once it has gone.
+    /// The odd instance counts as a failed voter. Calls must stay linearizable, succeed in a steady cluster, and lose no value.
     static func withOddInstance(upTo last: InstanceNumber, _ recorder: Recorder) -> StrictValues {
         let oddInstance = recorder.number(in: 0..<last + 1)
         return StrictValues(name: "strict-changed", options: .strict, keyCount: 24, paddingBytes: 0, oddInstance: oddInstance, recorder)
@@ -125,10 +127,13 @@ final class StrictValues: Workload {
 
     private func write(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async {
         let isRemoval = recorder.oneIn(4)
-        let ttl = recorder.oneIn(2) ? Self.shortTTL : nil
+        let ttl = oddInstance == nil && recorder.oneIn(2) ? Self.shortTTL : nil
         let call = recorder.beginCall(.init(isRemoval ? "strict.remove" : "strict.set", .quorumWrite), key: key, on: instance)
         state.withLock { state in
             state.writes.append(call)
+            if isRemoval {
+                state.removals.insert(call)
+            }
             state.runningWrites.append((call, key, instance))
         }
         await recorder.run(call) {
@@ -139,7 +144,7 @@ final class StrictValues: Workload {
             }
             return call
         }
-        recordSuspension(during: call)
+        recordOddVoter(during: call)
         state.withLock { state in
             state.runningWrites.removeAll { $0.call == call }
         }
@@ -148,19 +153,22 @@ final class StrictValues: Workload {
     private func read(_ key: Int, _ cache: Cache<Int, [UInt8]>, on instance: Instance) async -> Int? {
         let call = recorder.beginCall(.init("strict.get", .read), key: key, on: instance)
         let result = await recorder.run(call) { try await cache.get(key).map(decode) }
-        recordSuspension(during: call)
+        recordOddVoter(during: call)
+        if case .some(.none) = result {
+            state.withLock { $0.misses.append(call) }
+        }
         guard case let value?? = result else { return nil }
         state.withLock { $0.reads.append((call, value)) }
         return value
     }
 
-    private func recordSuspension(during call: Recorder.CallIndex) {
+    private func recordOddVoter(during call: Recorder.CallIndex) {
         guard let oddInstance else { return }
         recorder.update { history in
             guard history.lifetimes.indices.contains(oddInstance) else { return }
             let endedAt = history.lifetimes[oddInstance].endedAt
             let start = history.calls[call].start
-            history.calls[call].mayBeSuspended = endedAt == .never || start < endedAt + Self.departureTime
+            history.calls[call].mayLackQuorum = endedAt == .never || start < endedAt + Self.departureTime
         }
     }
 
@@ -185,6 +193,26 @@ final class StrictValues: Workload {
             let call = history.calls[read.call]
             checks[call.key].addRead(call, returning: read.value)
         }
-        return checks.compactMap { $0.violation() }
+        return checks.compactMap { $0.violation() } + lostValues(state, in: history)
+    }
+
+    /// Only the values of the cache with an odd instance neither expire nor are evicted.
+    private func lostValues(_ state: State, in history: History) -> [String] {
+        guard oddInstance != nil else { return [] }
+        let writesByKey = Dictionary(grouping: state.writes) { history.calls[$0].key }
+        return state.misses.compactMap { index -> String? in
+            let miss = history.calls[index]
+            guard history.isSteady(from: miss.start, to: miss.end) else { return nil }
+            let writes = writesByKey[miss.key] ?? []
+            let sets: [Call] = writes.filter { !state.removals.contains($0) }.map { history.calls[$0] }
+            let removals: [Call] = writes.filter { state.removals.contains($0) }.map { history.calls[$0] }
+            guard let latest = sets.last(where: { $0.outcome == .succeeded && $0.end < miss.start }) else { return nil }
+            let mayBeRemoved = removals.contains { removal in
+                let precedesValue = removal.outcome == .succeeded && removal.end < latest.start
+                return !precedesValue && removal.start <= miss.end
+            }
+            guard !mayBeRemoved, !history.mayLoseData(from: latest.start, to: miss.end) else { return nil }
+            return "A strict value was lost: \(miss) after \(latest)"
+        }
     }
 }

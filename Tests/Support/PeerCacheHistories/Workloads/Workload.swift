@@ -53,6 +53,9 @@ extension Scenario {
             [WrittenValues.sessions(named: "sessions", recorder), SeparatedLogouts(recorder)]
         case .sessions:
             [WrittenValues.sessions(named: "sessions", recorder)]
+        case .strictValues where instanceCount < CacheOptions.strict.copies:
+            // An odd instance would leave no quorum.
+            [StrictValues.ordinary(recorder), WrittenValues.strict(recorder)]
         case .strictValues:
             [StrictValues.ordinary(recorder), WrittenValues.strict(recorder), StrictValues.withOddInstance(upTo: instanceCount, recorder)]
         case .strictEviction:

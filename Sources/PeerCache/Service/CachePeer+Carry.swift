@@ -1,0 +1,53 @@
+internal import PeerCacheEngine
+internal import PeerCacheQuorum
+
+/// Gives the strict caches that this peer carries for others their place in the store. See `CacheCarrier`.
+extension CachePeer {
+    /// Returns `nil` if the store has no room for another cache.
+    func makeCarriedCache(beside local: UntypedCache, support: QuorumSupport) -> UntypedCache? {
+        let sizes = support.quorumSizes
+        guard let index = try? engine.store.register(Self.carriedStoreName(local.name, sizes)) else { return nil }
+        let descriptor = local.descriptor
+        engine.store.isolateWatermark(of: index, isStrict: true)
+        if descriptor.types.isVersioned {
+            engine.store.setVersioned(index)
+        }
+        if descriptor.hasLoader {
+            // Without room for this, the entries are only evicted later.
+            try? engine.store.setReloadable(index)
+        }
+
+        var definition = CacheDefinition(
+            name: local.name,
+            options: CacheOptions(copies: sizes.copies, readFrom: sizes.readFrom, ackedBy: sizes.ackedBy),
+            types: .hosted(fingerprint: descriptor.typeFingerprint, isVersioned: descriptor.types.isVersioned),
+            secret: descriptor.secret,
+            metrics: metrics.makeCacheMetrics(local.name)
+        )
+        definition.index = index
+        definition.strictSupport = support
+        return engine.makeCache(definition)
+    }
+
+    /// Returns the name under which the store knows a new cache. A strict cache continues with the entries that this peer has carried for
+    /// it, and never with those of a hosted primary-backup cache, which no quorum has written.
+    func storeName(ofCache name: String, options: CacheOptions) -> String {
+        guard let sizes = options.quorumSizes else { return name }
+        let isHosted = engine.caches[name]?.descriptor.types.isHosted == true
+        let isCarried = engine.caches.carriedCache(named: name, with: sizes) != nil
+        return isHosted || isCarried ? Self.carriedStoreName(name, sizes) : name
+    }
+
+    /// Frees the entries of a replaced cache, if its successor has another place in the store.
+    func releaseEntries(of replaced: UntypedCache, succeededBy cache: UntypedCache) {
+        guard replaced.descriptor.failure == nil, replaced.index != cache.index else { return }
+        let store = engine.store
+        store.raiseClearWatermark(cache.index, to: store.clearWatermark(replaced.index))
+        store.raiseClearWatermark(replaced.index, to: cluster.makeStamp(above: .zero))
+    }
+
+    /// The name is hashed, because it may already have the maximum length.
+    private static func carriedStoreName(_ name: String, _ sizes: QuorumSizes) -> String {
+        "\u{0}carried \(sizes.code) \(publicHash(name))"
+    }
+}
