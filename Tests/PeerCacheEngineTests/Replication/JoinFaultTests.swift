@@ -459,6 +459,78 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test(arguments: [Removal.tag, .all]) func bulkRemovalSurvivesRestartOfPeerWhoseClockIsAhead(removal: Removal) async throws {
+        func register(_ peer: CachePeer) {
+            _ = Self.sessions(peer)
+        }
+        try await withCluster(of: 2) { peers in
+            register(peers[1])
+            try await Self.logIn(at: peers[0])
+            let clock = ClusterClock(wall: { ClusterClock.wallNow + TimeSpan.seconds(60) })
+            try await withStartingPeer(joining: peers, discoveryFails: false, clock: clock, prepare: register) { ahead, merge in
+                try await removal.run(on: Self.sessions(ahead))
+
+                try await merge()
+                #expect(try await Self.sessionCounts(at: [ahead, peers[0]]) == [0, 0])
+            }
+        }
+    }
+
+    @Test(arguments: [Removal.tag, .all]) func bulkRemovalWinsAgainstValuesWhoseWriterHasLeft(removal: Removal) async throws {
+        try await withCluster(of: 1) { peers in
+            _ = Self.sessions(peers[0])
+            try await ClusterClock.sleep(for: .seconds(20))
+            try await withStartingPeer(joining: peers, discoveryFails: false, prepare: { _ = Self.sessions($0) }) { lone, merge in
+                try await removal.run(on: Self.sessions(lone))
+                try await withStartingPeer(joining: peers, discoveryFails: true, prepare: { _ = Self.sessions($0) }) { writer, join in
+                    try await join()
+                    try await Self.logIn(at: writer)
+                }
+                #expect(try await Self.sessionCounts(at: peers) == [Self.rowKeys.count])
+
+                try await merge()
+                #expect(try await Self.sessionCounts(at: [lone, peers[0]]) == [0, 0])
+            }
+        }
+    }
+
+    /// The cache has no loader, so the caller does not repeat its invalidations.
+    @Test(arguments: Side.allCases) func invalidationInVersionedCacheWinsAgainstLaterValue(slowSide: Side) async throws {
+        func versioned(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
+        }
+        try await withSeparatePeers(slowSide: slowSide, prepare: { _ = versioned($0) }) { slow, fast, merge in
+            for key in Self.rowKeys {
+                try await versioned(fast).set(key, "old")
+                await versioned(slow).invalidate(key)
+            }
+
+            try await merge()
+            try await eventually("the values are gone") { try await versioned(fast).getMany(Self.rowKeys).isEmpty }
+        }
+    }
+
+    @Test(arguments: Side.allCases) func overflowOfInvalidationLogClearsCacheOnlyOnYoungerSide(slowSide: Side) async throws {
+        func rows(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+        }
+        try await withSeparatePeers(slowSide: slowSide, prepare: { _ = rows($0) }) { slow, fast, merge in
+            try await rows(fast).set(1, "old")
+            let index = rows(slow).untyped.index
+            let padding = [UInt8](repeating: 0, count: 1_000)
+            for number in 0..<2_200 {
+                let key = OwnedKey(cache: index, bytes: padding + number.keyBytes)
+                slow.engine.replicator.invalidationLog.record(.key(key))
+            }
+
+            try await merge()
+            try await ClusterClock.sleep(for: .seconds(1))
+            try await eventually("no invalidation is pending") { slow.engine.pendingRemovals.isIdle }
+            let expected = slowSide == .younger ? "new" : "old"
+            #expect(try await rows(fast).getMany([1]) == [1: expected])
+        }
+    }
+
     @Test func deployRepeatsNoInvalidation() async throws {
         @Sendable func rows(_ peer: CachePeer) -> Cache<Int, Int> {
             peer.cache("rows", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) { _ in 0 }

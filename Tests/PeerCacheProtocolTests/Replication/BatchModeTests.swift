@@ -7,6 +7,8 @@ import Testing
 
 /// Tests how a transfer batch is combined with the local entries.
 @Suite(.parallel) struct BatchModeTests {
+    private static let divergedOrigin: UInt32 = 7
+
     private let source: StoreFixture
     private let target: StoreFixture
     private let key: TestKey
@@ -19,6 +21,10 @@ import Testing
 
     private func stamp(_ milliseconds: Int) -> Stamp {
         StoreFixture.stamp(milliseconds)
+    }
+
+    private func divergedStamp(_ milliseconds: Int) -> Stamp {
+        StoreFixture.stamp(milliseconds, origin: Self.divergedOrigin)
     }
 
     /// Returns another key in the same bucket as `key`. A transfer batch lists these keys in ascending order of `number`.
@@ -46,6 +52,10 @@ import Testing
         meanwhile()
         var context = target.batchContext(now: now) { name in UInt8(name).map(neighbour) ?? key }
         context.unseenRemovals[target.slot] = unseenRemovalsSince
+        if unseenRemovalsSince != nil {
+            context.isCovered = { _, coverage in coverage.includesCache(copies: 2, ackedBy: 1) }
+            context.isMember = { $0 == Self.divergedOrigin }
+        }
         let result = try page.withUnsafeBytes {
             try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
@@ -287,13 +297,63 @@ import Testing
         #expect(entry?.isTombstone == true)
     }
 
-    @Test(arguments: [false, true], [5, 20]) func onlyRemovalAfterSplitWinsAgainstLaterValue(establishedIsLocal: Bool, removed: Int) throws
-    {
+    @Test(arguments: [false, true], [5, 20]) func unseenRemovalWinsAgainstLaterValue(establishedIsLocal: Bool, removed: Int) throws {
         let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
-            diverged.applyTombstone(key, StoreFixture.stamp(removed, origin: 7))
+            diverged.applyTombstone(key, divergedStamp(removed))
             established.apply(key, stamp(30))
         }
-        #expect(entry?.isTombstone == (removed > 10))
+        #expect(entry?.isTombstone == true)
+    }
+
+    /// The established side has seen the removal before the split, or in an earlier merge.
+    @Test(arguments: [false, true], [5, 20]) func valueSurvivesRemovalThatItsSideHasSeen(establishedIsLocal: Bool, removed: Int) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            diverged.applyTombstone(key, divergedStamp(removed))
+            established.applyTombstone(key, divergedStamp(removed))
+            established.apply(key, stamp(30))
+        }
+        #expect(entry?.stamp == stamp(30))
+        let lastRemoval: ClockReading = key.bytes.withUnsafeBytes { target.store.removalHistory.lastRemoval(of: key.id, $0) }
+        #expect(lastRemoval == stamp(removed).clock)
+    }
+
+    @Test func transferPassesOnTheLastRemovalOfAValue() throws {
+        source.applyTombstone(key, stamp(5))
+        source.apply(key, stamp(30))
+        try transfer(.replace(keepingSince: stamp(40).clock))
+        let lastRemoval: ClockReading = key.bytes.withUnsafeBytes { target.store.removalHistory.lastRemoval(of: key.id, $0) }
+        #expect(lastRemoval == stamp(5).clock)
+    }
+
+    @Test(arguments: [false, true]) func valueSurvivesEarlyRemovalThatItsSideHasForgotten(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            diverged.applyTombstone(key, divergedStamp(5))
+            established.applyTombstone(key, divergedStamp(5))
+            established.apply(key, stamp(30))
+            for number in 0..<9_000 {
+                withUnsafeBytes(of: number) { established.store.removalHistory.record(key.id, $0, removedAt: stamp(6).clock) }
+            }
+            let lastRemoval: ClockReading = key.bytes.withUnsafeBytes { established.store.removalHistory.lastRemoval(of: key.id, $0) }
+            #expect(lastRemoval == .zero)
+        }
+        #expect(entry?.stamp == stamp(30))
+    }
+
+    @Test(arguments: [false, true]) func valueSurvivesJournalReplayOfItself(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            diverged.applyTombstone(key, divergedStamp(5).predecessor)
+            established.apply(key, divergedStamp(5))
+        }
+        #expect(entry?.stamp == divergedStamp(5))
+    }
+
+    @Test(arguments: [false, true], [5, 30]) func removalWinsAlthoughItsSideWroteAgain(establishedIsLocal: Bool, written: Int) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            established.apply(key, stamp(written))
+            diverged.applyTombstone(key, divergedStamp(20))
+            diverged.apply(key, divergedStamp(25))
+        }
+        #expect(entry?.isTombstone == true)
     }
 
     @Test(arguments: [false, true]) func valueSurvivesEarlierRemovalByItsOwnWriter(establishedIsLocal: Bool) throws {

@@ -6,6 +6,9 @@ final class SeparatedLogouts: Workload {
     private static let removedByEstablishedSide = 0..<12
     private static let removedByYoungerSide = 12..<24
     private static let keys = 0..<24
+    private static let removedByTag = 12..<16
+    /// These keys get a new value after their removal. It may survive the merge, but the removed value may not.
+    private static let writtenAgain = 16..<20
 
     private struct State {
         /// The first acknowledged logout of each key.
@@ -31,7 +34,7 @@ final class SeparatedLogouts: Workload {
         client.prepare = { [self] in
             for key in Self.keys {
                 let call = recorder.beginCall(.init("logins.set", .write), key: key, on: instance)
-                await recorder.run(call) { try await cache.set(key, key) }
+                await recorder.run(call) { try await cache.set(key, key, tags: ["user-\(key)"]) }
             }
         }
         client.readAll = { [self] in
@@ -62,14 +65,21 @@ final class SeparatedLogouts: Workload {
         guard state.withLock({ $0.logouts[key] == nil }) else { return }
         let call = recorder.beginCall(.init("logins.remove", .write), key: key, on: instance)
         await recorder.run(call) {
-            try await cache.remove(key)
+            if Self.removedByTag.contains(key) {
+                try await cache.removeAll(tagged: "user-\(key)")
+            } else {
+                try await cache.remove(key)
+            }
             self.state.withLock { $0.logouts[key] = call }
         }
+        guard Self.writtenAgain.contains(key) else { return }
+        let login = recorder.beginCall(.init("logins.set", .write), key: key, on: instance)
+        await recorder.run(login) { try await cache.set(key, -key) }
     }
 
     private func read(_ key: Int, _ cache: Cache<Int, Int>, on instance: Instance) async {
         let call = recorder.beginCall(.init("logins.get", .read), key: key, on: instance)
-        let isFound = await recorder.run(call) { try await cache.get(key) != nil }
+        let isFound = await recorder.run(call) { try await cache.get(key) == key }
         if isFound == true {
             state.withLock { $0.hits.append(call) }
         }
