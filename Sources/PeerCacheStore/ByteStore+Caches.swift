@@ -34,6 +34,7 @@ extension ByteStore {
             let charge = caches.isEmpty ? shardCount * EvictionOrder.setCharge : 0
             try reserveFixed(charge)
             caches.append(cache)
+            removalHistory.ignore(cache)
             for number in 0..<shardCount {
                 lockedShards[number].withLock { shard in
                     shard.order.setReloadable(cache.value, shard.entries)
@@ -54,6 +55,7 @@ extension ByteStore {
     package func resetClearWatermarks() {
         shared.caches.pointee.resetWatermarks()
         shared.tags.pointee.discardAll()
+        removalHistory.discardAll()
     }
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was. This watermark is sent to every peer that

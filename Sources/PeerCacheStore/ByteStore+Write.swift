@@ -51,9 +51,19 @@ extension ByteStore {
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             withTombstone(version: version, keepUntil: keepUntil) { content in
-                write(WriteRequest(id: id, key: key, content: content, now: now), makeStamp: makeStamp)
+                writeRemoval(WriteRequest(id: id, key: key, content: content, now: now), stamp: nil, makeStamp: makeStamp)
             }
         }
+    }
+
+    /// Writes a tombstone, and records it in the history unless a newer value remains.
+    private func writeRemoval(_ request: WriteRequest, stamp: Stamp?, makeStamp: (Stamp) -> Stamp?) -> (result: WriteResult, stamp: Stamp) {
+        let written = write(request, stamp: stamp, makeStamp: makeStamp)
+        if written.result == .stored || written.result == .discarded {
+            let removedAt: Stamp = stamp ?? written.stamp
+            removalHistory.record(request.id, request.key, removedAt: removedAt.clock)
+        }
+        return written
     }
 
     private func withTombstone<Result>(version: UInt64?, keepUntil: Tick, _ body: (WriteRequest.Content) -> Result) -> Result {
@@ -95,7 +105,7 @@ extension ByteStore {
         key.withUnsafeBytes { key in
             withTombstone(version: version, keepUntil: keepUntil) { content in
                 let request = WriteRequest(id: id, key: key, content: content, now: now)
-                return write(request, stamp: stamp).result
+                return writeRemoval(request, stamp: stamp, makeStamp: { _ in nil }).result
             }
         }
     }

@@ -41,6 +41,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     /// The indices of the caches that have a quota.
     let quotas = Lock<[UInt16]>([])
     let reloadableCaches = Lock<[CacheIndex]>([])
+    package let removalHistory: RemovalHistory
     private let fixedMemory: PageSource.Reservation
     private let pages: PageSource
 
@@ -83,6 +84,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         }
 
         self.pages = pages
+        removalHistory = RemovalHistory(storeLimit: limit)
         fixedMemory = fixed
         shardCount = count
         shardShift = (Slot.count / count).trailingZeroBitCount

@@ -1718,7 +1718,7 @@ const ProtobufCMessageDescriptor peercache__cache_watermark__descriptor =
   (ProtobufCMessageInit) peercache__cache_watermark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[6] =
+static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[7] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1792,27 +1792,39 @@ static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[6] =
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    102,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Pull, merge),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__pull__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 71, 3 },
   { 100, 4 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor peercache__pull__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Pull),
-  6,
+  7,
   peercache__pull__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__pull__number_ranges,
   (ProtobufCMessageInit) peercache__pull__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[6] =
+static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[7] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1886,18 +1898,30 @@ static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__TransferBatch, removals_known_from),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__transfer_batch__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor peercache__transfer_batch__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__TransferBatch),
-  6,
+  7,
   peercache__transfer_batch__field_descriptors,
   NULL, /* CODE_SIZE */
   1,  peercache__transfer_batch__number_ranges,
@@ -1997,7 +2021,7 @@ const ProtobufCMessageDescriptor peercache__bucket__descriptor =
   (ProtobufCMessageInit) peercache__bucket__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[9] =
+static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[10] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2107,19 +2131,31 @@ static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[9] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    62,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Entry, last_removal),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__entry__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 60, 7 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor peercache__entry__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Entry),
-  9,
+  10,
   peercache__entry__field_descriptors,
   NULL, /* CODE_SIZE */
   2,  peercache__entry__number_ranges,

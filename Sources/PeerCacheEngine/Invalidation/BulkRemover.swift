@@ -11,7 +11,11 @@ package final class BulkRemover: Sendable {
     private let tagForwarder: TagRemovalForwarder
     let backingStore: (any BackingStore)?
     private let missed = Lock(MissedRemovals())
+    /// Held while missed removals are applied, so that a second member's report cannot let the merge proceed meanwhile.
+    private let sweepLock = Lock(())
     private let registeredAt = ClusterClock.monotonicNow
+    /// A cache that is registered later has missed the earlier removals of its own group too.
+    private let wasRegisteredBeforeJoin: Bool
 
     init(
         cluster: Cluster,
@@ -35,6 +39,7 @@ package final class BulkRemover: Sendable {
         self.pendingRemovals = pendingRemovals
         self.tagForwarder = tagForwarder
         self.backingStore = backingStore
+        wasRegisteredBeforeJoin = !cluster.lifecycle.hasJoined
     }
 
     /// Removes tags on this peer, and leaves their removal on the other members to ``PendingRemovals``.
@@ -128,11 +133,22 @@ package final class BulkRemover: Sendable {
 // MARK: Missed removals
 
 extension BulkRemover {
+    /// Applies a clear that its caller has sent. It was not missed, even if another member's report has overtaken it.
+    func receiveClear(upTo stamp: Stamp) {
+        clearLocally(upTo: stamp)
+        missed.withLock { $0.forgetClear(at: stamp.clock) }
+    }
+
+    /// Like ``receiveClear(upTo:)``, for tags.
+    func receive(_ records: [TagRemovalRecord]) {
+        removeLocally(records)
+        missed.withLock { $0.forget(records) }
+    }
+
     /// Applies a clear that another member has reported.
     func catchUp(withClearUpTo stamp: Stamp) {
-        if stamp > store.clearWatermark(cache.index), mayFollowRegistration(stamp.clock) {
-            let learnedAt = cluster.makeStamp(above: .zero)
-            missed.withLock { $0.recordClear(learnedAt: learnedAt) }
+        if stamp > store.clearWatermark(cache.index), let removal = missedRemoval(at: stamp.clock) {
+            missed.withLock { $0.recordClear(removal) }
         }
         clearLocally(upTo: stamp)
     }
@@ -141,33 +157,44 @@ extension BulkRemover {
     func catchUp(with records: [TagRemovalRecord]) {
         let log = store.tagLog
         let discardedClock = log.discardedClock(in: cache.index)
-        let unknown = records.filter { record in
-            guard record.clock > discardedClock, mayFollowRegistration(record.clock) else { return false }
-            return !log.isRemoved(ValueTags([record.tag]), in: cache.index, clock: record.clock)
-        }
-        if !unknown.isEmpty {
-            let learnedAt = cluster.makeStamp(above: .zero)
-            missed.withLock { $0.record(unknown.map(\.tag), learnedAt: learnedAt) }
+        for record in records where record.clock > discardedClock {
+            let isKnown = log.isRemoved(ValueTags([record.tag]), in: cache.index, clock: record.clock)
+            guard !isKnown, let removal = missedRemoval(at: record.clock) else { continue }
+            missed.withLock { $0.record(removal, of: record.tag) }
         }
         removeLocally(records)
     }
 
-    /// A removal from before this process had the cache precedes all of its writes, so it does not count as missed.
-    private func mayFollowRegistration(_ removal: ClockReading) -> Bool {
+    private func missedRemoval(at clock: ClockReading) -> MissedRemovals.Removal? {
+        let learnedAt = cluster.makeStamp(above: .zero)
         let age: TimeSpan = ClusterClock.monotonicNow - registeredAt
-        return removal.later(by: ClusterTime.offsetMax) >= cluster.clock.reading().earlier(by: age)
+        let mayFollowRegistration = clock.later(by: ClusterTime.offsetMax) >= learnedAt.clock.earlier(by: age)
+        guard mayFollowRegistration || wasRegisteredBeforeJoin else { return nil }
+        return MissedRemovals.Removal(clock: clock, learnedAt: learnedAt, mayFollowRegistration: mayFollowRegistration)
     }
 
-    /// Removes the values that this peer wrote without knowing of a removal. If it has missed any, this takes O(entries in the store).
-    func applyMissedRemovals() {
-        let removals = missed.withLock { exchange(&$0, with: MissedRemovals()) }
-        guard !removals.isEmpty else { return }
+    /// Call this if the clock has moved backwards.
+    func forgetMissedRemovals() {
+        missed.withLock { $0 = MissedRemovals() }
+    }
+
+    /// Removes the values that were written without knowledge of a removal. If this peer has missed any, it takes O(entries in the store).
+    func applyMissedRemovals(at meeting: GroupMeeting?) {
+        sweepLock.withLock { _ in
+            let removals = missed.withLock { $0.take(at: meeting) }
+            if !removals.isEmpty {
+                removeValues(coveredBy: removals, at: meeting)
+            }
+        }
+    }
+
+    private func removeValues(coveredBy removals: MissedRemovals, at meeting: GroupMeeting?) {
         let now = cluster.clock.tick()
         for slot in Slot.all {
             // Without a limit, the tombstones of a large cache would push out those of logouts, which the merge still needs.
             let hasRoom = pendingRemovals.hasRoomForMerge
             let overruled = store.overruleValues(of: cache.index, in: slot, now: now, leavesTombstones: hasRoom) { stamp, tags in
-                removals.covers(stamp, tags: tags)
+                removals.covers(stamp, tags: tags, at: meeting)
             }
             guard !overruled.isEmpty else { continue }
             coherence.repaired(slot)

@@ -29,6 +29,17 @@ final class InvalidationLog: Sendable {
         var current: [Target: MonotonicTime] = [:]
         var older: [Target: MonotonicTime] = [:]
         var currentBytes = 0
+        /// For each cache, the time of the latest invalidation that the log has discarded.
+        var discardedThrough: [CacheIndex: MonotonicTime] = [:]
+
+        mutating func startGeneration() {
+            for (target, time) in older where current[target] == nil {
+                discardedThrough[target.cacheIndex] = max(discardedThrough[target.cacheIndex] ?? time, time)
+            }
+            older = current
+            current = [:]
+            currentBytes = 0
+        }
 
         mutating func takeTargets(invalidatedSince start: MonotonicTime) -> [Target] {
             let all = older.merging(current) { _, later in later }
@@ -62,7 +73,7 @@ final class InvalidationLog: Sendable {
             guard previousTime == nil else { return }
             state.currentBytes += target.byteCount
             if state.currentBytes >= bytesPerGeneration {
-                state = State(older: state.current)
+                state.startGeneration()
             }
         }
     }
@@ -79,16 +90,30 @@ final class InvalidationLog: Sendable {
     }
 
     /// Queues the invalidations that the other group has not seen. Each is repeated only once, however many members that group has.
-    /// - Parameter separation: The time since which the groups have been separate, by the clock of either group.
-    func repeatInvalidations(since separation: ClockReading) {
+    /// - Parameters:
+    ///   - separation: The time since which the groups have been separate, by the clock of either group.
+    ///   - isYounger: Whether the other group's values win. Invalidations of any age then count, and a discarded one clears its cache.
+    func repeatInvalidations(since separation: ClockReading, isYounger: Bool) {
         let separatedFor = cluster.time - separation.earlier(by: ClusterTime.offsetMax).time
-        let start = ClusterClock.monotonicNow - min(separatedFor, ByteStore.tombstoneLifetime)
+        let period: TimeSpan = isYounger ? separatedFor : min(separatedFor, ByteStore.tombstoneLifetime)
+        let start = ClusterClock.monotonicNow - period
+        if isYounger {
+            clearCaches(withInvalidationsDiscardedSince: start)
+        }
         let targets = state.withLock { $0.takeTargets(invalidatedSince: start) }
         let targetsByCache = Dictionary(grouping: targets, by: \.cacheIndex)
 
         // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
         for cache in caches.all where cache.sourceLoader.isReloadable && !cache.descriptor.isStrict {
             enqueue(targetsByCache[cache.index] ?? [], of: cache)
+        }
+    }
+
+    private func clearCaches(withInvalidationsDiscardedSince start: MonotonicTime) {
+        let discarded = state.withLock { exchange(&$0.discardedThrough, with: [:]) }
+        for cache in caches.all where cache.sourceLoader.isReloadable && !cache.descriptor.isStrict {
+            guard let time = discarded[cache.index], time >= start, !cache.descriptor.isDeclaredCacheOnly else { continue }
+            pendingRemovals.enqueue(.cache(cache.index))
         }
     }
 

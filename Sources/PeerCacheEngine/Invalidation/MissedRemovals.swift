@@ -1,45 +1,86 @@
 /// The clears and tag removals of one cache that reached this peer late, through a peer other than their caller.
 ///
-/// Such a removal covers only the values below its stamp. If it came from a separate group, it must also cover the values that this peer
-/// wrote before it learned of the removal (`protocol.md, "Merging groups"`). Each stamp here is one that this peer made at that moment.
+/// Such a removal covers only the values below its stamp. If it came from a separate group, it must also cover the values that this peer's
+/// group wrote without knowing of it (`protocol.md, "Merging groups"`).
 struct MissedRemovals: Sendable {
+    struct Removal: Sendable {
+        let clock: ClockReading
+        /// A stamp that this peer made when the removal arrived.
+        let learnedAt: Stamp
+        /// If this is false, the removal precedes all writes of this process, and can matter only for values that it has inherited.
+        let mayFollowRegistration: Bool
+
+        fileprivate func isRevealed(by meeting: GroupMeeting?) -> Bool {
+            meeting?.reveals(removalAt: clock, learnedAt: learnedAt.clock) ?? false
+        }
+
+        fileprivate func covers(_ written: Stamp, at meeting: GroupMeeting?) -> Bool {
+            let isOwnWrite = written.origin == learnedAt.origin
+            guard let meeting, isRevealed(by: meeting) else { return isOwnWrite && written < learnedAt }
+            // Even a write after `learnedAt` counts, because it may have touched or updated a removed value.
+            return isOwnWrite || meeting.followsOwnWrite(written)
+        }
+    }
+
     private static let tagsMax = 16_384
     /// A merge follows within moments of the removals that it reveals, so older records can make room.
     private static let retention = TimeSpan.seconds(60)
 
-    private var clearLearnedAt: Stamp?
-    private var tagsLearnedAt: [HashedTag: Stamp] = [:]
+    private var clear: Removal?
+    private var byTag: [HashedTag: Removal] = [:]
     private var prunedAt = ClockReading.zero
 
-    var isEmpty: Bool { clearLearnedAt == nil && tagsLearnedAt.isEmpty }
+    var isEmpty: Bool { clear == nil && byTag.isEmpty }
 
-    mutating func recordClear(learnedAt stamp: Stamp) {
-        clearLearnedAt = stamp
+    mutating func recordClear(_ removal: Removal) {
+        clear = removal
     }
 
-    mutating func record(_ tags: [HashedTag], learnedAt stamp: Stamp) {
-        let oldestKept = stamp.clock.earlier(by: Self.retention)
+    mutating func record(_ removal: Removal, of tag: HashedTag) {
+        let oldestKept = removal.learnedAt.clock.earlier(by: Self.retention)
         if prunedAt < oldestKept {
-            tagsLearnedAt = tagsLearnedAt.filter { $0.value.clock >= oldestKept }
-            prunedAt = stamp.clock
+            byTag = byTag.filter { $0.value.learnedAt.clock >= oldestKept }
+            prunedAt = removal.learnedAt.clock
         }
-        for tag in tags where tagsLearnedAt.count < Self.tagsMax {
-            tagsLearnedAt[tag] = stamp
+        if byTag.count < Self.tagsMax {
+            byTag[tag] = removal
         }
     }
 
-    /// Whether this peer wrote a value before it learned of a removal that matches the value.
-    func covers(_ written: Stamp, tags: ValueTags) -> Bool {
-        func follows(_ learnedAt: Stamp?) -> Bool {
-            guard let learnedAt else { return false }
-            return written.origin == learnedAt.origin && written < learnedAt
+    mutating func forgetClear(at clock: ClockReading) {
+        if clear?.clock == clock {
+            clear = nil
         }
-        if follows(clearLearnedAt) {
+    }
+
+    mutating func forget(_ records: [TagRemovalRecord]) {
+        for record in records where byTag[record.tag]?.clock == record.clock {
+            byTag[record.tag] = nil
+        }
+    }
+
+    /// Forgets all removals, and returns those that may cover a value.
+    mutating func take(at meeting: GroupMeeting?) -> MissedRemovals {
+        func isRelevant(_ removal: Removal) -> Bool {
+            removal.mayFollowRegistration || removal.isRevealed(by: meeting)
+        }
+        var relevant = MissedRemovals()
+        if let clear, isRelevant(clear) {
+            relevant.clear = clear
+        }
+        relevant.byTag = byTag.filter { isRelevant($0.value) }
+        self = MissedRemovals()
+        return relevant
+    }
+
+    /// Whether a value matches a removal that its writer had not applied.
+    func covers(_ written: Stamp, tags: ValueTags, at meeting: GroupMeeting?) -> Bool {
+        if let clear, clear.covers(written, at: meeting) {
             return true
         }
         if tags.tags.contains(.wildcard) {
-            return tagsLearnedAt.values.contains { follows($0) }
+            return byTag.values.contains { $0.covers(written, at: meeting) }
         }
-        return tags.tags.contains { follows(tagsLearnedAt[$0]) }
+        return tags.tags.contains { byTag[$0]?.covers(written, at: meeting) == true }
     }
 }

@@ -141,7 +141,7 @@ package final class PlacementUpdater: Sendable {
 
     /// Restarts under a new ID, with no slots and no known members.
     package func startOver(as me: PeerID) {
-        let removedKeys = replicator.keysRemovedByOwnGroup()
+        let removals = replicator.removalsByOwnGroup()
         lock.withLock { _ in
             cluster.table.publish(Routing(placement: .empty, me: me, view: nil))
             plugins.send(.newIdentity(me))
@@ -158,7 +158,7 @@ package final class PlacementUpdater: Sendable {
         writes.fence.reset()
         writes.journal.reset()
         pendingRemovals.startOver()
-        replicator.repeatRemovalsAfterRestart(of: removedKeys)
+        replicator.repeatRemovalsAfterRestart(removals)
         coherence.invalidateAll()
     }
 

@@ -110,6 +110,7 @@ extension Replicator {
         var sent = pull.skipping(postponed)
         let held = exchange.heldEntries(for: sent, modes: modes)
         sent.checksums = held.checksums
+        sent.isMerge = state.withLock { !$0.machine.unseenRemovals(of: call).isEmpty }
 
         let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)
         let response = await cluster.call(other, Message(request, body: PayloadEncoder.pull(sent)), timeout: Self.transferTimeout)

@@ -78,7 +78,8 @@ extension Replicator {
             state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }
         }
 
-        guard let part = sendablePart() else {
+        let mayHaveRemovedValues = pull.isMerge && state.withLock { $0.machine.awaitsFirstReport(of: requester) }
+        guard !mayHaveRemovedValues, let part = sendablePart() else {
             reply.send(cluster.notOwner)
             return
         }

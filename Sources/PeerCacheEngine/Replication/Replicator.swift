@@ -47,6 +47,8 @@ package final class Replicator: Sendable {
     let takeoverSources = Lock(TakeoverSources())
     /// The same for ``ReplicaMachine/isResumedMinority``.
     private let resumedMinorityFlag = Atomic(false)
+    /// The same for the raw value of ``ReplicaMachine/origin``.
+    let publishedOrigin = Atomic<UInt64>(0)
 
     let reloadableValues: ReloadableValues
     let resumption: Resumption
@@ -307,6 +309,7 @@ package final class Replicator: Sendable {
         apply(effects, state)
         // This follows `apply`, so that a merge has stopped the slots before their old values are trusted again.
         resumedMinorityFlag.store(state.machine.isResumedMinority, ordering: .releasing)
+        publishedOrigin.store(state.machine.origin.rawValue, ordering: .releasing)
         if wasSeparated, !state.machine.isSeparated {
             resumption.cancel()
         }
@@ -349,8 +352,8 @@ package final class Replicator: Sendable {
                     lostSlots.append(slot)
                 }
                 availabilities[slot] = availability.rawValue
-            case .repeatInvalidations(let separation):
-                invalidationLog.repeatInvalidations(since: separation)
+            case .repeatInvalidations(let separation, let isYounger):
+                invalidationLog.repeatInvalidations(since: separation, isYounger: isYounger)
             case .call, .synchronize:
                 break
             }

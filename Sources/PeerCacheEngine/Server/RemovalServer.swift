@@ -21,7 +21,7 @@ struct RemovalServer: Sendable {
             return
         }
         if let cache {
-            cache.bulkRemover.clearLocally(upTo: stamp)
+            cache.bulkRemover.receiveClear(upTo: stamp)
             relay(.all, in: cache, upTo: stamp, scope, reply)
         }
         let response = acknowledgement(under: scope.placement)
@@ -66,7 +66,7 @@ struct RemovalServer: Sendable {
         }
         let apply = { @Sendable [self] in
             if let cache {
-                cache.bulkRemover.removeLocally(removals.records)
+                cache.bulkRemover.receive(removals.records)
                 tagForwarder.forward(removals.records, of: cache.descriptor, except: removals.recipients)
                 relay(.tagged(removals.records.map(\.tag)), in: cache, upTo: latest, scope, reply)
             }

@@ -47,12 +47,18 @@ final class RequestServer: MessageHandler {
         switch message.request {
         case .get, .getMany, .getReplacement, .refresh, .reload, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet,
             .releaseUpdateLock, .getFromPreviousOwner:
+            guard !replicator.isFromOlderGroup(reply.connection) else {
+                reply.send(cluster.notOwner)
+                return
+            }
             // Passing `Self.serve` directly would allocate a closure for every request.
             guard let request = request(isForOwner: true) else { return }
             let isDeferred = request.deferIfLocked(then: { RequestServer.serve($0) })
             if !isDeferred {
                 Self.serve(request)
             }
+        case .getFromReplica where replicator.isFromOlderGroup(reply.connection):
+            reply.send(.absent())
         case .getFromReplica, .fetch:
             if let carried = carriedCache(for: message) {
                 Self.serve(CacheRequest(message, cache: carried, callers: callers))

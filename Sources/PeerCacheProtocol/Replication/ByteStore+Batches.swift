@@ -62,7 +62,8 @@ extension ByteStore {
             finishedSlotCount: end.finishedSlotCount,
             nextBucket: end.nextBucket,
             watermarks: watermarks,
-            strictWatermarks: strictWatermarks
+            strictWatermarks: strictWatermarks,
+            removalsKnownFrom: removalHistory.forgottenThrough.successor
         )
     }
 
@@ -153,7 +154,8 @@ extension ByteStore {
             if selection.isSkipped(id.cache) || name(id.cache).isEmpty {
                 batch.skipEntry()
             } else if info.stamp.clock >= selection.since {
-                batch.add(cache: id.cache, key: key, content: value, info: info) { name(id.cache) }
+                let lastRemoval = info.isTombstone ? ClockReading.zero : removalHistory.lastRemoval(of: id, key)
+                batch.add(cache: id.cache, key: key, content: value, info: info, lastRemoval: lastRemoval) { name(id.cache) }
             }
         }
         guard let bucketWatermark else { return false }

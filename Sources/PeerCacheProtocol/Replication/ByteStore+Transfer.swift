@@ -18,6 +18,8 @@ extension ByteStore {
         var watermark = Stamp.zero
         /// Returns the sender's watermark for one cache in this bucket.
         var cacheWatermark: (CacheIndex) -> Stamp = { _ in .zero }
+        /// The sender may have forgotten removals up to this reading.
+        var removalsForgottenThrough = ClockReading.zero
     }
 
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
@@ -56,25 +58,38 @@ extension ByteStore {
                 result.rejectedCount += 1
                 return
             }
+            let entries = context.entries(bucket, caches, rejectedCount: &result.rejectedCount)
+            let latestWrite: ClockReading = entries.lazy.map { $0.entry.stamp.clock }.max() ?? .zero
             let received = ReceivedBucket(
                 index: bucket.index,
                 mode: mode,
-                entries: context.entries(bucket, caches, rejectedCount: &result.rejectedCount),
+                entries: entries,
                 omitted: bucket.isUnchanged ? held.entries[bucket.index, default: []] : [],
                 watermark: bucket.watermark,
-                cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits)
+                cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits),
+                removalsForgottenThrough: min(bucket.removalsForgottenThrough ?? latestWrite, latestWrite)
             )
             if mode.isReplacement {
                 replace(with: received, isReloadable: isReloadable, context, &result)
             } else {
                 merge(received, isReloadable: isReloadable, context, &result)
             }
+            adoptRemovalHistory(of: received)
         }
         result.finishedSlotCount = end.finishedSlotCount
         result.nextBucket = end.nextBucket
 
         replaceOmittedBuckets(listed: listed, request: request, modes: modes, result: result, isReloadable: isReloadable, context)
         return result
+    }
+
+    private func adoptRemovalHistory(of bucket: ReceivedBucket) {
+        for received in bucket.entries {
+            removalHistory.record(received.id, received.entry.key, removedAt: received.entry.lastRemoval)
+        }
+        if bucket.mode.isReplacement {
+            removalHistory.markForgotten(through: bucket.removalsForgottenThrough)
+        }
     }
 
     /// The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
@@ -115,13 +130,15 @@ extension ByteStore {
         _ result: inout TransferBatchResult
     ) {
         for received in bucket.entries where received.entry.stamp.clock >= bucket.mode.oldestNeeded {
+            let forgotten = bucket.removalsForgottenThrough
+            let stamp = overruledStamp(for: received, mode: bucket.mode, forgottenThrough: forgotten, isReloadable: isReloadable, context)
+            if let stamp {
+                result.overruled.append(overrule(received.id, received.ownedKey, writtenAt: stamp, now: context.now))
+                continue
+            }
             switch mergeAction(for: received, mode: bucket.mode, isReloadable: isReloadable, context) {
             case .merge:
-                if let overruled = overruleLocalValue(by: received, context) {
-                    result.overruled.append(overruled)
-                } else {
-                    merge(received, context, &result)
-                }
+                merge(received, context, &result)
             case .invalidate:
                 let entry = received.entry
                 invalidate(received.id, entry.key.bytes, through: entry.stamp, now: context.now)
@@ -172,7 +189,7 @@ extension ByteStore {
         case .mergeStale(_, let coverage):
             return context.isCovered(cache, coverage) ? .merge : .skip
         case .mergeDiverged(let since):
-            guard entry.stamp.clock >= since else { return .skip }
+            guard entry.stamp.clock >= since, !mayHaveInvalidated(entry, received.id, context) else { return .skip }
             guard !isVersioned(cache), let local = entryInfo(received.id, entry.key.bytes) else { return .merge }
             // Both sides of the partition have an entry for the key.
             guard isReloadable(cache), local.stamp != entry.stamp else { return .skip }
@@ -195,16 +212,18 @@ extension ByteStore {
         for local in localEntries(of: bucket.index, context) {
             guard isVersioned(local.id.cache), !local.isRemoval, !sourceKeys.contains(local.key) else { continue }
             let watermark = bucket.cacheWatermark(local.id.cache)
+            let limit = mayBeUnseenInvalidation(watermark, of: local.id, context) ? local.stamp.successor : watermark
             local.key.bytes.withUnsafeBytes { key in
-                _ = drop(local.id, key.bytes, below: watermark)
+                _ = drop(local.id, key.bytes, below: limit)
             }
         }
     }
 
-    /// Whether this peer may have invalidated the entry. This peer is on the diverged side, and the entry comes from the established side.
-    private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
+    /// Whether this peer may have invalidated an entry that comes from the other side of a partition.
+    private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID, _ context: BatchContext) -> Bool {
         guard isVersioned(id.cache), entry.kind != .tombstone, entryInfo(id, entry.key.bytes) == nil else { return false }
-        return entry.stamp < invalidationWatermark(of: id)
+        let watermark = invalidationWatermark(of: id)
+        return entry.stamp < watermark || mayBeUnseenInvalidation(watermark, of: id, context)
     }
 
     // MARK: Replacements
@@ -216,16 +235,20 @@ extension ByteStore {
         _ result: inout TransferBatchResult
     ) {
         // Check this first, because it depends on the local entries that are about to be discarded.
-        let invalidated = bucket.entries.map { bucket.mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
+        let invalidated = bucket.entries.map { bucket.mode.isDiverged && mayHaveInvalidated($0.entry, $0.id, context) }
+        let forgotten = bucket.removalsForgottenThrough
+        let overruledStamps: [Stamp?] = bucket.entries.map { received in
+            overruledStamp(for: received, mode: bucket.mode, forgottenThrough: forgotten, isReloadable: isReloadable, context)
+        }
         let tombstones = discardEntries(replacedBy: bucket, isReloadable: isReloadable, context)
 
         let deferredBefore = result.deferred.count
-        for (received, isInvalidated) in zip(bucket.entries, invalidated) {
-            if isInvalidated {
+        for (index, received) in bucket.entries.enumerated() {
+            if invalidated[index] {
                 // A later step of the takeover may deliver an invalidated entry again, so raise the watermark to reject it.
                 raiseWatermark(for: received.id, to: received.entry.stamp)
-            } else if let overruled = overruleReceivedValue(received, context) {
-                result.overruled.append(overruled)
+            } else if let stamp = overruledStamps[index] {
+                result.overruled.append(overrule(received.id, received.ownedKey, writtenAt: stamp, now: context.now))
             } else {
                 merge(received, context, &result)
             }
@@ -298,6 +321,8 @@ extension ByteStore {
                     discard(entry)
                 } else if isListed {
                     resolveConflict(over: entry, isReloadable: isReloadable, context)
+                } else if mayBeUnseenInvalidation(bucket.cacheWatermark(cache), of: entry.id, context) {
+                    discard(entry)
                 }
             case .merge, .mergeStale, .mergeDiverged, .mergeRemovals:
                 break  // These modes replace nothing.

@@ -16,35 +16,76 @@ extension ByteStore {
         _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keepUntil, now: now)
     }
 
-    private func overrule(_ id: KeyID, _ key: OwnedKey, writtenAt stamp: Stamp, now: Tick) -> OverruledValue {
+    func overrule(_ id: KeyID, _ key: OwnedKey, writtenAt stamp: Stamp, now: Tick) -> OverruledValue {
         key.bytes.withUnsafeBytes { invalidate(id, $0.bytes, through: stamp, now: now) }
         return OverruledValue(key: key, tombstoneStamp: stamp.successor)
     }
 
     // MARK: Transfer batches
 
-    /// Removes the established group's local value, if the received entry is a removal that this group has not seen.
-    func overruleLocalValue(by received: BatchEntry, _ context: BatchContext) -> OverruledValue? {
-        let entry = received.entry
-        guard let since = context.unseenRemovals[received.id.slot], received.isRemoval else { return nil }
-        guard let local = entryInfo(received.id, entry.key.bytes), local.kind != .removal else { return nil }
-        guard overrules(removal: entry.stamp, value: local.stamp, in: received.id.cache, since: since) else { return nil }
-        return overrule(received.id, received.ownedKey, writtenAt: local.stamp, now: context.now)
+    /// What one side of a merge knows about a key.
+    private struct KeyState {
+        let stamp: Stamp
+        let isRemoval: Bool
+        let lastRemoval: ClockReading
+        let forgottenThrough: ClockReading
     }
 
-    /// Rejects the established group's received value, if the local entry is a removal that this group has not seen.
-    func overruleReceivedValue(_ received: BatchEntry, _ context: BatchContext) -> OverruledValue? {
+    /// Checks whether the diverged side has removed a key, and the established side has a value that was written without that removal.
+    /// - Parameters:
+    ///   - mode: Tells the sides apart. Only the diverged side's copy is replaced.
+    ///   - forgottenThrough: The reading up to which the sender may have forgotten removals.
+    /// - Returns: The stamp up to which the key must be removed, or `nil` if the ordinary rules apply.
+    func overruledStamp(
+        for received: BatchEntry,
+        mode: BatchMode,
+        forgottenThrough: ClockReading,
+        isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext
+    ) -> Stamp? {
+        let id = received.id
         let entry = received.entry
-        guard let since = context.unseenRemovals[received.id.slot], !received.isRemoval else { return nil }
-        guard let local = entryInfo(received.id, entry.key.bytes), local.kind == .removal else { return nil }
-        guard overrules(removal: local.stamp, value: entry.stamp, in: received.id.cache, since: since) else { return nil }
-        return overrule(received.id, received.ownedKey, writtenAt: entry.stamp, now: context.now)
+        guard let since = context.unseenRemovals[id.slot], !isVersioned(id.cache) else { return nil }
+        guard let info = entryInfo(id, entry.key.bytes) else { return nil }
+        let local = KeyState(
+            stamp: info.stamp,
+            isRemoval: info.kind == .removal,
+            lastRemoval: removalHistory.lastRemoval(of: id, entry.key),
+            forgottenThrough: removalHistory.forgottenThrough
+        )
+        let remote = KeyState(
+            stamp: entry.stamp,
+            isRemoval: received.isRemoval,
+            lastRemoval: entry.lastRemoval,
+            forgottenThrough: forgottenThrough
+        )
+        let diverged = mode.isReplacement ? local : remote
+        let established = mode.isReplacement ? remote : local
+        guard let removal = Self.removal(in: diverged, missingFrom: established) else { return nil }
+
+        if removal < since, removal <= established.stamp.clock {
+            // The removal may precede the split. It counts only if the established side would have received and remembered it.
+            let isRecorded = !isReloadable(id.cache) && context.isCovered(id.cache, .base(rank: 1))
+            // A journal replay leaves a tombstone just below a write's stamp, although no caller has removed the key.
+            let isFromCaller = diverged.isRemoval && context.isMember(diverged.stamp.origin)
+            guard isRecorded, isFromCaller, removal > established.forgottenThrough else { return nil }
+        }
+        return max(diverged.stamp, established.stamp)
     }
 
-    /// Whether a removal must win despite its lower stamp. A peer that made both stamps saw the removal, and source versions need no clock.
-    private func overrules(removal: Stamp, value: Stamp, in cache: CacheIndex, since: ClockReading) -> Bool {
-        let isUnseen = removal.clock >= since && removal.origin != value.origin
-        return isUnseen && removal < value && !isVersioned(cache)
+    /// Returns the diverged side's last removal, if the established side has a value that would survive it, and no record of it.
+    private static func removal(in diverged: KeyState, missingFrom established: KeyState) -> ClockReading? {
+        let winsByStamp = diverged.isRemoval && diverged.stamp > established.stamp
+        let wasSeenByWriter = diverged.stamp.origin == established.stamp.origin && diverged.stamp <= established.stamp
+        guard !established.isRemoval, !winsByStamp, !wasSeenByWriter else { return nil }
+        let removedAt = diverged.isRemoval ? diverged.stamp.clock : diverged.lastRemoval
+        return removedAt > established.lastRemoval ? removedAt : nil
+    }
+
+    /// Whether one side's watermark may stand for an invalidation in a versioned cache that the other side has not seen.
+    func mayBeUnseenInvalidation(_ watermark: Stamp, of id: KeyID, _ context: BatchContext) -> Bool {
+        guard let since = context.unseenRemovals[id.slot], watermark > .zero, isVersioned(id.cache) else { return false }
+        return watermark.clock.later(by: ClusterTime.offsetMax) >= since
     }
 
     // MARK: Whole slots
@@ -63,22 +104,44 @@ extension ByteStore {
         for value in values {
             let valueTags: ValueTags = value.key.bytes.withUnsafeBytes { tags(value.id, $0.bytes) }
             guard isOverruled(value.stamp, valueTags) else { continue }
-            if leavesTombstones {
-                overruled.append(overrule(value.id, value.key, writtenAt: value.stamp, now: now))
-            } else {
-                value.key.bytes.withUnsafeBytes { _ = drop(value.id, $0.bytes, below: value.stamp.successor) }
-                overruled.append(OverruledValue(key: value.key, tombstoneStamp: value.stamp.successor))
+            var stamp = value.stamp
+            // The owner still serves, so a concurrent touch can give the value a later stamp.
+            while let later = removeValue(value, through: stamp, leavesTombstone: leavesTombstones, now: now) {
+                guard isOverruled(later, valueTags) else { break }
+                stamp = later
             }
+            overruled.append(OverruledValue(key: value.key, tombstoneStamp: stamp.successor))
         }
         return overruled
     }
 
+    /// Returns the stamp of a later value that has survived, if there is one.
+    private func removeValue(_ value: LocalEntry, through stamp: Stamp, leavesTombstone: Bool, now: Tick) -> Stamp? {
+        value.key.bytes.withUnsafeBytes { key -> Stamp? in
+            if leavesTombstone {
+                invalidate(value.id, key.bytes, through: stamp, now: now)
+            } else {
+                _ = drop(value.id, key.bytes, below: stamp.successor)
+            }
+            guard let info = entryInfo(value.id, key.bytes), info.kind != .removal, info.stamp > stamp else { return nil }
+            return info.stamp
+        }
+    }
+
     /// Returns the keys that were removed at or after `since`, in O(entries in the store).
-    package func removedKeys(since: ClockReading, now: Tick) -> [OwnedKey] {
+    /// - Parameter rewrittenSince: Replaces `since` for the keys that have a value again.
+    package func removedKeys(since: ClockReading, rewrittenSince: ClockReading, now: Tick) -> [OwnedKey] {
+        func wasRemoved(_ entry: LocalEntry) -> Bool {
+            if entry.isRemoval {
+                return entry.stamp.clock >= since
+            }
+            let removedAt: ClockReading = entry.key.bytes.withUnsafeBytes { removalHistory.lastRemoval(of: entry.id, $0) }
+            return removedAt >= rewrittenSince
+        }
         var keys: [OwnedKey] = []
         for slot in Slot.all {
-            let removals = localEntries(in: slot, now: now) { _, info in info.kind == .removal && info.stamp.clock >= since }
-            keys += removals.map(\.key)
+            let entries = localEntries(in: slot, now: now) { _, _ in true }
+            keys += entries.filter(wasRemoved).map(\.key)
         }
         return keys
     }

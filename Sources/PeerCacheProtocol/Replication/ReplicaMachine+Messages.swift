@@ -60,7 +60,8 @@ extension ReplicaMachine {
         /// Exchange member lists with this peer.
         case synchronize(PeerID)
         /// Repeat this process's invalidations, because this peer has met a group that has been separate since this time.
-        case repeatInvalidations(since: ClockReading)
+        /// `isYounger` is true if the other group is known to be the established one.
+        case repeatInvalidations(since: ClockReading, isYounger: Bool)
     }
 
     /// A change to one slot of the store. It affects only the entries of primary-backup caches.

@@ -31,6 +31,7 @@ extension ReplicaMachine {
         copies = nextCopies.sorted()
         forgetMembers(except: change.presentPeers)
         newMembers += joined
+        unmetMembers += joined
         let joinTime = now.reading
         for peer in joined {
             joinTimes[peer] = joinTime
@@ -60,7 +61,7 @@ extension ReplicaMachine {
         // A member that started before this peer's group was founded may belong to an older group, whose copies win a merge. Stop serving
         // until that member has reported its copies. Otherwise this peer could serve values that the merge is about to replace.
         if joined.contains(where: startedBeforeOrigin) {
-            effects.append(.repeatInvalidations(since: origin))
+            effects.append(.repeatInvalidations(since: origin, isYounger: false))
             retakeOwnedSlots(&effects)
         } else {
             restartTakeover(&effects)
@@ -76,6 +77,7 @@ extension ReplicaMachine {
 
     private mutating func forgetMembers(except presentPeers: Set<PeerID>) {
         newMembers.removeAll { !presentPeers.contains($0) }
+        unmetMembers.removeAll { !presentPeers.contains($0) }
         previousOwners.removeAll { !presentPeers.contains($0) }
         handoffs.incoming.removeAll { peer, _ in !presentPeers.contains(peer) }
         joinTimes.removeAll { peer, _ in !presentPeers.contains(peer) }

@@ -101,6 +101,7 @@ extension ReplicaMachine {
         handoffs.keepIncoming(round.slots)
         if round.owned.isEmpty {
             newMembers = []
+            unmetMembers = []
         }
         if round.slots.isEmpty {
             previousOwners = []
@@ -142,7 +143,7 @@ extension ReplicaMachine {
         takeover?.reports[peer] = report
 
         if origin != .zero, newMembers.contains(peer), let otherOrigin = report.earliestOrigin(otherThan: origin) {
-            effects.append(.repeatInvalidations(since: max(origin, otherOrigin)))
+            effects.append(.repeatInvalidations(since: max(origin, otherOrigin), isYounger: otherOrigin < origin))
         }
 
         if origin == .zero {
@@ -156,6 +157,7 @@ extension ReplicaMachine {
 
         guard newMembers.contains(peer) else { return }
         newMembers.removeAll { $0 == peer }
+        unmetMembers.removeAll { $0 == peer }
         let contested = slots.slots.filter { isContested($0, by: report[$0]) }
         guard !contested.isEmpty else { return }
         handoffs.incoming = SortedMap()

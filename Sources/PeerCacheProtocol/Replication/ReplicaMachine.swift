@@ -44,12 +44,23 @@ package struct ReplicaMachine: Sendable {
     // Takeover.
     var leaseStatus = OwnershipLease.Status.lapsed
     /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
-    package internal(set) var origin = ClockReading.zero
+    package internal(set) var origin = ClockReading.zero {
+        didSet {
+            if oldValue == .zero {
+                joinedGroupAt = now.reading
+            }
+        }
+    }
+
+    /// The clock reading at which this peer first had an origin.
+    private(set) var joinedGroupAt = ClockReading.zero
     /// The round of reports that is in progress, if any.
     var takeover: Takeover?
     /// Members that have not reported their copies yet, because they are new or a handoff did not wait for them. They may have writes that
     /// were made in a separate group of peers.
     var newMembers: [PeerID] = []
+    /// Those of the ``newMembers`` that have not reported at all since they became present.
+    var unmetMembers: [PeerID] = []
     /// The previous owners of the slots that this peer is still taking over.
     var previousOwners: [PeerID] = []
     var handoffs = Handoffs()

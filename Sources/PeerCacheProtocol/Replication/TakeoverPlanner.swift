@@ -126,11 +126,7 @@ struct TakeoverPlanner {
         // A term that began after the two peers had met has merged their copies already. The writes of that term must survive.
         let metAt = max(joinTimes[peer] ?? .zero, joinTimes[base.peer] ?? .zero)
         guard baseTerm < metAt, copy.origin >= establishedOrigin else { return nil }
-        if copy.origin > establishedOrigin {
-            return copy.origin
-        }
-        // The base's term comes from another clock. Without the margin, a failed owner's last removals could seem to follow the failover.
-        return divergence(of: copy)?.later(by: ClusterTime.offsetMax)
+        return divergence(of: copy)
     }
 
     private func staleCoverage() -> StaleCoverage {

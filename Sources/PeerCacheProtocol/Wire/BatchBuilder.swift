@@ -44,12 +44,14 @@ package struct BatchBuilder: ~Copyable {
         key: UnsafeRawBufferPointer,
         content: UnsafeRawBufferPointer?,
         info: EntryInfo,
+        lastRemoval: ClockReading = .zero,
         name: () -> [UInt8]
     ) {
         var entry = makeEntry(cache, info.stamp, name: name)
         entry.key = arena.data(key)
         entry.kind = Self.kind(of: info, content: content).rawValue
         entry.ttl_ms = WireEncoder.encoded(info.ttl)
+        entry.last_removal = lastRemoval.rawValue
 
         if info.isAbsence {
             entry.value = arena.data(WireAbsence.value)
@@ -141,12 +143,14 @@ package struct BatchBuilder: ~Copyable {
         finishedSlotCount: Int,
         nextBucket: Int,
         watermarks: [(cache: [UInt8], stamp: Stamp)] = [],
-        strictWatermarks: [(cache: [UInt8], stamp: Stamp)] = []
+        strictWatermarks: [(cache: [UInt8], stamp: Stamp)] = [],
+        removalsKnownFrom: ClockReading = .zero
     ) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] message, arena in
             message.slots = UInt32(finishedSlotCount)
             message.next = UInt32(nextBucket)
+            message.removals_known_from = removalsKnownFrom.rawValue
             (message.n_caches, message.caches) = arena.repeated(cacheNames.map { arena.data($0) })
             (message.n_watermarks, message.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
             let strictMessages = PayloadEncoder.cacheWatermarks(strictWatermarks, arena)

@@ -18,6 +18,8 @@ package enum PayloadDecoder {
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
         /// Like ``watermarks``, for the caches that are strict at the sender.
         package var strictWatermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+        /// The sender may have forgotten removals up to this reading. It is `nil` if the sender keeps no history of removals.
+        package var removalsForgottenThrough: ClockReading?
     }
 
     /// Unpacks a message into a temporary arena. Its pointers are valid only while `body` runs.
@@ -53,6 +55,9 @@ package enum PayloadDecoder {
                 var bucket = try bucket(raw, cacheCount: cacheNames.count)
                 bucket.watermarks = watermarks
                 bucket.strictWatermarks = strictWatermarks
+                if message.removals_known_from > 0 {
+                    bucket.removalsForgottenThrough = ClockReading(rawValue: message.removals_known_from).predecessor
+                }
                 body(bucket, cacheNames)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
@@ -84,7 +89,7 @@ package enum PayloadDecoder {
         let tags = ValueTags(UnsafeRawBufferPointer(message.tags))
         guard message.cache < UInt32(clamping: cacheCount) else { throw .undecodable }
         guard let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
-        return WireEntry(
+        var decoded = WireEntry(
             cache: Int(message.cache),
             key: key,
             value: UnsafeRawBufferPointer(value),
@@ -93,6 +98,8 @@ package enum PayloadDecoder {
             ttl: WireDecoder.ttl(message.ttl_ms),
             kind: kind
         )
+        decoded.lastRemoval = ClockReading(rawValue: min(message.last_removal, message.stamp_clock))
+        return decoded
     }
 
     package static func pull(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> PullRequest {
@@ -103,6 +110,7 @@ package enum PayloadDecoder {
             var request = PullRequest(slots: slots, bucket: Int(message.bucket), isBucketOnly: message.bucket_only != 0)
             request.checksums = Array(UnsafeBufferPointer(start: message.checksums, count: message.n_checksums))
             request.skipped = try skippedCaches(of: message)
+            request.isMerge = message.merge != 0
             return request
         }
     }

@@ -9,6 +9,7 @@ package enum PayloadEncoder {
         packed(peercache__pull__init) { message, arena in
             message.bucket = UInt32(request.bucket)
             message.bucket_only = request.isBucketOnly ? 1 : 0
+            message.merge = request.isMerge ? 1 : 0
             (message.n_slots, message.slots) = arena.repeated(request.slots.map { UInt32($0.index) })
             (message.n_checksums, message.checksums) = arena.repeated(request.checksums)
             (message.n_skipped_caches, message.skipped_caches) = arena.repeated(request.skipped.map { arena.data($0.name) })

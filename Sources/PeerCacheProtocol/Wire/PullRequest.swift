@@ -26,6 +26,8 @@ package struct PullRequest: Hashable, Sendable {
     /// The ``HeldEntries/checksums`` of the first requested buckets. If there are any, the batch ends at the latest where they do.
     package var checksums: [UInt64] = []
     package var skipped: [SkippedCache] = []
+    /// Whether the batch merges two groups' copies, so that its sender must first apply the removals that it has missed.
+    package var isMerge = false
 
     package init(slots: [Slot], bucket: Int, isBucketOnly: Bool = false) {
         self.slots = slots

@@ -19,6 +19,8 @@ package struct WireEntry {
     /// The time to live, measured from the stamp, or `nil` if the entry does not expire.
     package var ttl: TimeToLive?
     package var kind: Kind
+    /// The key's latest removal before this value, or zero if the sender knows of none.
+    package var lastRemoval = ClockReading.zero
 }
 
 extension EntryInfo {

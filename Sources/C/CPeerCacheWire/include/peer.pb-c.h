@@ -290,10 +290,11 @@ struct  Peercache__Pull
   ProtobufCBinaryData *skipped_caches;
   size_t n_skipped_positions;
   uint64_t *skipped_positions;
+  protobuf_c_boolean merge;
 };
 #define PEERCACHE__PULL__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__pull__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL }
+    , 0,NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
 struct  Peercache__TransferBatch
@@ -309,10 +310,11 @@ struct  Peercache__TransferBatch
   Peercache__CacheWatermark **watermarks;
   size_t n_strict_watermarks;
   Peercache__CacheWatermark **strict_watermarks;
+  uint64_t removals_known_from;
 };
 #define PEERCACHE__TRANSFER_BATCH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__transfer_batch__descriptor) \
-    , 0,NULL, 0,NULL, 0, 0, 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
 struct  Peercache__Bucket
@@ -344,10 +346,11 @@ struct  Peercache__Entry
   uint32_t kind;
   ProtobufCBinaryData tags;
   ProtobufCBinaryData tagged_value;
+  uint64_t last_removal;
 };
 #define PEERCACHE__ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__entry__descriptor) \
-    , 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL} }
+    , 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, 0 }
 
 
 struct  Peercache__Compare

@@ -1,0 +1,87 @@
+package import PeerCacheCore
+
+/// Remembers when keys were last removed, even after a value has replaced the tombstone (`protocol.md, "Merging groups"`).
+///
+/// A merge compares two peers' histories to find the removals that only one side has seen. The history has two generations of records.
+/// When the current one is full, it replaces the older one. Its lock is always the last one taken.
+package final class RemovalHistory: Sendable {
+    /// Iteration reports only the upper half of a key's hash, so an FNV-1a hash of the key's bytes tells colliding keys apart.
+    private struct Key: Hashable {
+        private static let prime: UInt64 = 0x100_0000_01B3
+
+        let cache: CacheIndex
+        let digest: UInt64
+
+        init(_ id: KeyID, _ bytes: UnsafeRawBufferPointer) {
+            var hash: UInt64 = id.hash >> 32
+            for byte in bytes {
+                hash = (hash ^ UInt64(byte)) &* Self.prime
+            }
+            cache = id.cache
+            digest = hash
+        }
+    }
+
+    private struct State {
+        var current: [Key: ClockReading] = [:]
+        var older: [Key: ClockReading] = [:]
+        var ignoredCaches: Set<CacheIndex> = []  // Used only for lookups.
+        var forgottenThrough = ClockReading.zero
+
+        subscript(key: Key) -> ClockReading {
+            current[key] ?? older[key] ?? .zero
+        }
+    }
+
+    /// With one key per generation for this many bytes of the store's limit, the history adds less than 1 % to the store's memory.
+    private static let storeBytesPerKey = 16 << 10
+    private static let keysPerGenerationMax = 16_384
+
+    private let state = Lock(State())
+    private let keysPerGeneration: Int
+
+    init(storeLimit: Int) {
+        keysPerGeneration = min(storeLimit / Self.storeBytesPerKey, Self.keysPerGenerationMax)
+    }
+
+    /// The history may lack removals up to this reading.
+    package var forgottenThrough: ClockReading { state.withLock { $0.forgottenThrough } }
+
+    /// Returns zero if no removal of the key is known.
+    package func lastRemoval(of id: KeyID, _ bytes: UnsafeRawBufferPointer) -> ClockReading {
+        state.withLock { state -> ClockReading in
+            guard !state.current.isEmpty || !state.older.isEmpty else { return .zero }
+            return state[Key(id, bytes)]
+        }
+    }
+
+    package func record(_ id: KeyID, _ bytes: UnsafeRawBufferPointer, removedAt clock: ClockReading) {
+        guard clock > .zero else { return }
+        state.withLock { state in
+            guard !state.ignoredCaches.contains(id.cache) else { return }
+            let key = Key(id, bytes)
+            guard clock > state[key] else { return }
+            state.current[key] = clock
+            guard state.current.count >= keysPerGeneration else { return }
+            let latestDiscarded: ClockReading = state.older.values.max() ?? .zero
+            state.forgottenThrough = max(state.forgottenThrough, latestDiscarded)
+            swap(&state.older, &state.current)
+            state.current.removeAll(keepingCapacity: true)
+        }
+    }
+
+    /// Call this after copying entries from a peer whose history is incomplete.
+    package func markForgotten(through clock: ClockReading) {
+        guard clock > .zero else { return }
+        state.withLock { $0.forgottenThrough = max($0.forgottenThrough, clock) }
+    }
+
+    /// Stops recording a reloadable cache, because its many invalidations would displace the logouts.
+    func ignore(_ cache: CacheIndex) {
+        state.withLock { _ = $0.ignoredCaches.insert(cache) }
+    }
+
+    func discardAll() {
+        state.withLock { $0 = State(ignoredCaches: $0.ignoredCaches) }
+    }
+}
