@@ -26,7 +26,6 @@ package final class RemovalHistory: Sendable {
         var current: [Key: ClockReading] = [:]
         var older: [Key: ClockReading] = [:]
         var ignoredCaches: Set<CacheIndex> = []  // Used only for lookups.
-        var forgottenThrough = ClockReading.zero
 
         subscript(key: Key) -> ClockReading {
             current[key] ?? older[key] ?? .zero
@@ -44,9 +43,6 @@ package final class RemovalHistory: Sendable {
         keysPerGeneration = min(storeLimit / Self.storeBytesPerKey, Self.keysPerGenerationMax)
     }
 
-    /// The history may lack removals up to this reading.
-    package var forgottenThrough: ClockReading { state.withLock { $0.forgottenThrough } }
-
     /// Returns zero if no removal of the key is known.
     package func lastRemoval(of id: KeyID, _ bytes: UnsafeRawBufferPointer) -> ClockReading {
         state.withLock { state -> ClockReading in
@@ -63,17 +59,9 @@ package final class RemovalHistory: Sendable {
             guard clock > state[key] else { return }
             state.current[key] = clock
             guard state.current.count >= keysPerGeneration else { return }
-            let latestDiscarded: ClockReading = state.older.values.max() ?? .zero
-            state.forgottenThrough = max(state.forgottenThrough, latestDiscarded)
             swap(&state.older, &state.current)
             state.current.removeAll(keepingCapacity: true)
         }
-    }
-
-    /// Call this after copying entries from a peer whose history is incomplete.
-    package func markForgotten(through clock: ClockReading) {
-        guard clock > .zero else { return }
-        state.withLock { $0.forgottenThrough = max($0.forgottenThrough, clock) }
     }
 
     /// Stops recording a reloadable cache, because its many invalidations would displace the logouts.

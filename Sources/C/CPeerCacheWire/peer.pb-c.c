@@ -1824,7 +1824,7 @@ const ProtobufCMessageDescriptor peercache__pull__descriptor =
   (ProtobufCMessageInit) peercache__pull__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[7] =
+static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[6] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1898,30 +1898,18 @@ static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    NULL, /* CODE_SIZE */
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Peercache__TransferBatch, removals_known_from),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const ProtobufCIntRange peercache__transfer_batch__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor peercache__transfer_batch__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__TransferBatch),
-  7,
+  6,
   peercache__transfer_batch__field_descriptors,
   NULL, /* CODE_SIZE */
   1,  peercache__transfer_batch__number_ranges,

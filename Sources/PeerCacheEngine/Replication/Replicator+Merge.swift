@@ -14,7 +14,7 @@ extension Replicator {
     func isFromOlderGroup(_ connection: PeerConnection) -> Bool {
         let started = connection.record.started
         let origin = ClockReading(rawValue: publishedOrigin.load(ordering: .acquiring))
-        guard started<origin, started>.zero, connection.role == .peer else { return false }
+        guard connection.role == .peer, started != .zero, started < origin else { return false }
         guard let member = cluster.routing.view?.member(connection.peer) else { return true }
         return member.status == .dead
     }

@@ -27,8 +27,6 @@ package struct BatchContext {
     package var isStrict: (CacheIndex) -> Bool = { _ in false }
     /// The ``TransferPlan/Step/unseenRemovalsSince`` of each slot that has one.
     package var unseenRemovals: [Slot: ClockReading] = [:]  // Used only for lookups.
-    /// Whether a stamp's origin is the tag of a member.
-    package var isMember: (UInt32) -> Bool = { _ in false }
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
     package var accepts: (Stamp) -> Bool

@@ -62,8 +62,7 @@ extension ByteStore {
             finishedSlotCount: end.finishedSlotCount,
             nextBucket: end.nextBucket,
             watermarks: watermarks,
-            strictWatermarks: strictWatermarks,
-            removalsKnownFrom: removalHistory.forgottenThrough.successor
+            strictWatermarks: strictWatermarks
         )
     }
 

@@ -18,8 +18,6 @@ extension ByteStore {
         var watermark = Stamp.zero
         /// Returns the sender's watermark for one cache in this bucket.
         var cacheWatermark: (CacheIndex) -> Stamp = { _ in .zero }
-        /// The sender may have forgotten removals up to this reading.
-        var removalsForgottenThrough = ClockReading.zero
     }
 
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
@@ -59,15 +57,13 @@ extension ByteStore {
                 return
             }
             let entries = context.entries(bucket, caches, rejectedCount: &result.rejectedCount)
-            let latestWrite: ClockReading = entries.lazy.map { $0.entry.stamp.clock }.max() ?? .zero
             let received = ReceivedBucket(
                 index: bucket.index,
                 mode: mode,
                 entries: entries,
                 omitted: bucket.isUnchanged ? held.entries[bucket.index, default: []] : [],
                 watermark: bucket.watermark,
-                cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits),
-                removalsForgottenThrough: min(bucket.removalsForgottenThrough ?? latestWrite, latestWrite)
+                cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits)
             )
             if mode.isReplacement {
                 replace(with: received, isReloadable: isReloadable, context, &result)
@@ -86,9 +82,6 @@ extension ByteStore {
     private func adoptRemovalHistory(of bucket: ReceivedBucket) {
         for received in bucket.entries {
             removalHistory.record(received.id, received.entry.key, removedAt: received.entry.lastRemoval)
-        }
-        if bucket.mode.isReplacement {
-            removalHistory.markForgotten(through: bucket.removalsForgottenThrough)
         }
     }
 
@@ -130,9 +123,7 @@ extension ByteStore {
         _ result: inout TransferBatchResult
     ) {
         for received in bucket.entries where received.entry.stamp.clock >= bucket.mode.oldestNeeded {
-            let forgotten = bucket.removalsForgottenThrough
-            let stamp = overruledStamp(for: received, mode: bucket.mode, forgottenThrough: forgotten, isReloadable: isReloadable, context)
-            if let stamp {
+            if let stamp = overruledStamp(for: received, mode: bucket.mode, context) {
                 result.overruled.append(overrule(received.id, received.ownedKey, writtenAt: stamp, now: context.now))
                 continue
             }
@@ -236,9 +227,8 @@ extension ByteStore {
     ) {
         // Check this first, because it depends on the local entries that are about to be discarded.
         let invalidated = bucket.entries.map { bucket.mode.isDiverged && mayHaveInvalidated($0.entry, $0.id, context) }
-        let forgotten = bucket.removalsForgottenThrough
         let overruledStamps: [Stamp?] = bucket.entries.map { received in
-            overruledStamp(for: received, mode: bucket.mode, forgottenThrough: forgotten, isReloadable: isReloadable, context)
+            overruledStamp(for: received, mode: bucket.mode, context)
         }
         let tombstones = discardEntries(replacedBy: bucket, isReloadable: isReloadable, context)
 

@@ -28,48 +28,25 @@ extension ByteStore {
         let stamp: Stamp
         let isRemoval: Bool
         let lastRemoval: ClockReading
-        let forgottenThrough: ClockReading
     }
 
     /// Checks whether the diverged side has removed a key, and the established side has a value that was written without that removal.
-    /// - Parameters:
-    ///   - mode: Tells the sides apart. Only the diverged side's copy is replaced.
-    ///   - forgottenThrough: The reading up to which the sender may have forgotten removals.
+    /// - Parameter mode: Tells the sides apart. Only the diverged side's copy is replaced.
     /// - Returns: The stamp up to which the key must be removed, or `nil` if the ordinary rules apply.
-    func overruledStamp(
-        for received: BatchEntry,
-        mode: BatchMode,
-        forgottenThrough: ClockReading,
-        isReloadable: (CacheIndex) -> Bool,
-        _ context: BatchContext
-    ) -> Stamp? {
+    func overruledStamp(for received: BatchEntry, mode: BatchMode, _ context: BatchContext) -> Stamp? {
         let id = received.id
         let entry = received.entry
         guard let since = context.unseenRemovals[id.slot], !isVersioned(id.cache) else { return nil }
         guard let info = entryInfo(id, entry.key.bytes) else { return nil }
-        let local = KeyState(
-            stamp: info.stamp,
-            isRemoval: info.kind == .removal,
-            lastRemoval: removalHistory.lastRemoval(of: id, entry.key),
-            forgottenThrough: removalHistory.forgottenThrough
-        )
-        let remote = KeyState(
-            stamp: entry.stamp,
-            isRemoval: received.isRemoval,
-            lastRemoval: entry.lastRemoval,
-            forgottenThrough: forgottenThrough
-        )
+        let lastLocalRemoval = removalHistory.lastRemoval(of: id, entry.key)
+        let local = KeyState(stamp: info.stamp, isRemoval: info.kind == .removal, lastRemoval: lastLocalRemoval)
+        let remote = KeyState(stamp: entry.stamp, isRemoval: received.isRemoval, lastRemoval: entry.lastRemoval)
         let diverged = mode.isReplacement ? local : remote
         let established = mode.isReplacement ? remote : local
         guard let removal = Self.removal(in: diverged, missingFrom: established) else { return nil }
 
-        if removal < since, removal <= established.stamp.clock {
-            // The removal may precede the split. It counts only if the established side would have received and remembered it.
-            let isRecorded = !isReloadable(id.cache) && context.isCovered(id.cache, .base(rank: 1))
-            // A journal replay leaves a tombstone just below a write's stamp, although no caller has removed the key.
-            let isFromCaller = diverged.isRemoval && context.isMember(diverged.stamp.origin)
-            guard isRecorded, isFromCaller, removal > established.forgottenThrough else { return nil }
-        }
+        // An earlier removal comes from an owner that was about to be replaced. It must not undo what the new owner has acknowledged.
+        guard removal >= since || removal > established.stamp.clock else { return nil }
         return max(diverged.stamp, established.stamp)
     }
 

@@ -167,7 +167,6 @@ package final class SlotExchange {
         guard !needsSkippedEntries(of: request, quorumSizes: nil) else { return nil }
         var batchContext = context(for: .takeoverOrCopy)
         batchContext.unseenRemovals = unseenRemovals
-        batchContext.isMember = { origin in self.placement.members.contains { $0.id.originTag == origin } }
         return try? store.apply(
             batch: batch,
             request: request,

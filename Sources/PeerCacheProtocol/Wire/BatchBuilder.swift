@@ -143,14 +143,12 @@ package struct BatchBuilder: ~Copyable {
         finishedSlotCount: Int,
         nextBucket: Int,
         watermarks: [(cache: [UInt8], stamp: Stamp)] = [],
-        strictWatermarks: [(cache: [UInt8], stamp: Stamp)] = [],
-        removalsKnownFrom: ClockReading = .zero
+        strictWatermarks: [(cache: [UInt8], stamp: Stamp)] = []
     ) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] message, arena in
             message.slots = UInt32(finishedSlotCount)
             message.next = UInt32(nextBucket)
-            message.removals_known_from = removalsKnownFrom.rawValue
             (message.n_caches, message.caches) = arena.repeated(cacheNames.map { arena.data($0) })
             (message.n_watermarks, message.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
             let strictMessages = PayloadEncoder.cacheWatermarks(strictWatermarks, arena)

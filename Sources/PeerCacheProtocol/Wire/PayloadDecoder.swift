@@ -18,8 +18,6 @@ package enum PayloadDecoder {
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
         /// Like ``watermarks``, for the caches that are strict at the sender.
         package var strictWatermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
-        /// The sender may have forgotten removals up to this reading. It is `nil` if the sender keeps no history of removals.
-        package var removalsForgottenThrough: ClockReading?
     }
 
     /// Unpacks a message into a temporary arena. Its pointers are valid only while `body` runs.
@@ -55,9 +53,6 @@ package enum PayloadDecoder {
                 var bucket = try bucket(raw, cacheCount: cacheNames.count)
                 bucket.watermarks = watermarks
                 bucket.strictWatermarks = strictWatermarks
-                if message.removals_known_from > 0 {
-                    bucket.removalsForgottenThrough = ClockReading(rawValue: message.removals_known_from).predecessor
-                }
                 body(bucket, cacheNames)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }

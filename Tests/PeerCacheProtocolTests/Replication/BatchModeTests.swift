@@ -52,10 +52,6 @@ import Testing
         meanwhile()
         var context = target.batchContext(now: now) { name in UInt8(name).map(neighbour) ?? key }
         context.unseenRemovals[target.slot] = unseenRemovalsSince
-        if unseenRemovalsSince != nil {
-            context.isCovered = { _, coverage in coverage.includesCache(copies: 2, ackedBy: 1) }
-            context.isMember = { $0 == Self.divergedOrigin }
-        }
         let result = try page.withUnsafeBytes {
             try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
@@ -297,12 +293,13 @@ import Testing
         #expect(entry?.isTombstone == true)
     }
 
-    @Test(arguments: [false, true], [5, 20]) func unseenRemovalWinsAgainstLaterValue(establishedIsLocal: Bool, removed: Int) throws {
+    @Test(arguments: [false, true], [5, 20])
+    func onlyRemovalAfterSplitWinsAgainstLaterValue(establishedIsLocal: Bool, removed: Int) throws {
         let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
             diverged.applyTombstone(key, divergedStamp(removed))
             established.apply(key, stamp(30))
         }
-        #expect(entry?.isTombstone == true)
+        #expect(entry?.isTombstone == (removed > 10))
     }
 
     /// The established side has seen the removal before the split, or in an earlier merge.
@@ -323,20 +320,6 @@ import Testing
         try transfer(.replace(keepingSince: stamp(40).clock))
         let lastRemoval: ClockReading = key.bytes.withUnsafeBytes { target.store.removalHistory.lastRemoval(of: key.id, $0) }
         #expect(lastRemoval == stamp(5).clock)
-    }
-
-    @Test(arguments: [false, true]) func valueSurvivesEarlyRemovalThatItsSideHasForgotten(establishedIsLocal: Bool) throws {
-        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
-            diverged.applyTombstone(key, divergedStamp(5))
-            established.applyTombstone(key, divergedStamp(5))
-            established.apply(key, stamp(30))
-            for number in 0..<9_000 {
-                withUnsafeBytes(of: number) { established.store.removalHistory.record(key.id, $0, removedAt: stamp(6).clock) }
-            }
-            let lastRemoval: ClockReading = key.bytes.withUnsafeBytes { established.store.removalHistory.lastRemoval(of: key.id, $0) }
-            #expect(lastRemoval == .zero)
-        }
-        #expect(entry?.stamp == stamp(30))
     }
 
     @Test(arguments: [false, true]) func valueSurvivesJournalReplayOfItself(establishedIsLocal: Bool) throws {

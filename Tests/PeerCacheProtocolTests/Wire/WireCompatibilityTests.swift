@@ -36,8 +36,7 @@ import Testing
         SlotsSince: since 1/9, slots 2/15
         CacheWatermark: cache 1/15, clock 2/9, origin 3/7
         Pull: slots 1/6*, bucket 2/6, bucket_only 3/12, checksums 71/9*, skipped_caches 100/15*, skipped_positions 101/9*, merge 102/12
-        TransferBatch: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*, strict_watermarks 6/16*, \
-        removals_known_from 7/8
+        TransferBatch: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*, strict_watermarks 6/16*
         Bucket: index 1/6, watermark_clock 2/9, watermark_origin 3/7, entries 4/16*, cache_watermarks 5/16*, unchanged 72/12
         Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, tags 60/15, tagged_value 61/15, \
         last_removal 62/9

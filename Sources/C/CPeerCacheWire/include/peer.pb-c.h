@@ -310,11 +310,10 @@ struct  Peercache__TransferBatch
   Peercache__CacheWatermark **watermarks;
   size_t n_strict_watermarks;
   Peercache__CacheWatermark **strict_watermarks;
-  uint64_t removals_known_from;
 };
 #define PEERCACHE__TRANSFER_BATCH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__transfer_batch__descriptor) \
-    , 0,NULL, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0 }
+    , 0,NULL, 0,NULL, 0, 0, 0,NULL, 0,NULL }
 
 
 struct  Peercache__Bucket

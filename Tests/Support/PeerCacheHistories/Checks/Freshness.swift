@@ -90,11 +90,7 @@ package struct Freshness: Sendable {
         // A strict read reports a miss if it cannot confirm its value with a quorum.
         guard faultTolerance != .strict || history.isUndisturbed(read) else { return nil }
         let explanation = changes.last { change in
-            guard change.call.start <= read.end else { return false }
-            if change.isRemoval || mayBeLost(change.call, before: read, in: history) {
-                return true
-            }
-            return mayLoseToUnseenRemoval(change, among: changes, before: read, in: history)
+            change.call.start <= read.end && (change.isRemoval || mayBeLost(change.call, before: read, in: history))
         }
         return explanation?.version ?? 0
     }
@@ -107,17 +103,6 @@ package struct Freshness: Sendable {
             return true
         }
         return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
-    }
-
-    /// A removal that reached only a fault's victims wins against the writes that the others made before the victims returned.
-    private func mayLoseToUnseenRemoval(_ write: Change, among changes: [Change], before read: Call, in history: History) -> Bool {
-        guard faultTolerance != .strict else { return false }
-        guard let removal = changes.last(where: { $0.isRemoval && $0.version < write.version })?.call else { return false }
-        return history.faults.contains { fault in
-            let hasVictimReturned = fault.kind == .storm || fault.repairedAt <= read.end
-            let mayBeUnseen = removal.outcome != .succeeded || fault.victims.contains(removal.instance)
-            return hasVictimReturned && mayBeUnseen && fault.overlaps(removal) && fault.overlaps(write.call)
-        }
     }
 
     private func mayLoseToLoad(_ change: Change) -> Bool {
