@@ -109,6 +109,19 @@ final class InvalidationLog: Sendable {
         }
     }
 
+    /// Repeats the invalidations that an arriving member may have missed, unless that member refuses this process's reads until it has
+    /// merged. It does so only for peers that started before its group was founded. Call this before any read can be routed to the member.
+    func repeatInvalidations(forArrivalsIn view: MembershipView, after previous: MembershipView) {
+        // An observer is not in the list.
+        let ownStart = view.member(cluster.me)?.record.started
+        for member in view.members where member.status.isPresent {
+            let before = previous.member(member.record.id)
+            let mayServeThisProcess = ownStart.map { member.record.started < $0 } ?? true
+            guard mayServeThisProcess, before?.status.isPresent != true else { continue }
+            repeatInvalidations(since: before?.since ?? member.record.started, isYounger: false)
+        }
+    }
+
     private func clearCaches(withInvalidationsDiscardedSince start: MonotonicTime) {
         let discarded = state.withLock { exchange(&$0.discardedThrough, with: [:]) }
         for cache in caches.all where cache.sourceLoader.isReloadable && !cache.descriptor.isStrict {

@@ -75,6 +75,9 @@ package final class PlacementUpdater: Sendable {
             if hasChanged {
                 lostSlots.update(view, after: before, now: cluster.time)
             }
+            if hasChanged, cluster.lifecycle.hasJoined, let previous = before.view {
+                replicator.invalidationLog.repeatInvalidations(forArrivalsIn: view, after: previous)
+            }
             let routing = Routing(placement: placement, me: cluster.me, view: view)
             publish(routing, after: hasChanged ? .placement : .memberList)
             replicator.lease.update { lease, now in lease.update(view, now: now) }

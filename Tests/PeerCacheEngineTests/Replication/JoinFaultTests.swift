@@ -1,5 +1,6 @@
 import PeerCacheCore
 import PeerCacheStore
+import PeerCacheTestRuntime
 import PeerCacheTesting
 import PeerCacheTransport
 import Testing
@@ -376,6 +377,32 @@ import PeerCacheTestTraits
             try await merge()
             try await eventually("no invalidation is pending") { slow.engine.pendingRemovals.isIdle }
             #expect(try await carts(fast).getMany(Self.rowKeys).count == Self.rowKeys.count)
+        }
+    }
+
+    /// The younger side cannot tell from such a caller's start time that it belongs to an older group.
+    @Test func callerThatStartedDuringPartitionReadsNoInvalidatedValueWhileMerging() async throws {
+        @Sendable func rows(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+        }
+        let runtime = try #require(CurrentRuntime.simulated as? TestRuntime)
+        try await withTestCluster(3, prepare: { _ = rows($0) }) { cluster in
+            let younger = cluster.peers[2]
+            try await cluster.divide([younger])
+            try await ClusterClock.sleep(for: .seconds(1))
+            let caller = try await cluster.join()
+            for key in Self.rowKeys {
+                try await rows(younger).set(key, "old")
+                await rows(caller).invalidate(key)
+            }
+
+            runtime.setNetworkLatency(.milliseconds(5))
+            async let healing: Void = cluster.heal()
+            let youngerID = younger.cluster.me
+            _ = await caller.cluster.changes.wait { caller.cluster.routing.placement.index(of: youngerID) != nil }
+            let values = try await rows(caller).getMany(Self.rowKeys).values
+            #expect(Set(values) == ["new"])
+            try await healing
         }
     }
 
