@@ -3,9 +3,12 @@ import PeerCacheCore
 
 /// While an instance is separated, each side logs out the sessions that the other side keeps touching. No logout may be undone.
 final class SeparatedLogouts: Workload {
-    private static let removedByEstablishedSide = 0..<12
-    private static let removedByYoungerSide = 12..<24
-    private static let keys = 0..<24
+    private static let removedByEstablishedSide = Array(0..<12) + [clearedByEstablishedSide]
+    private static let removedByYoungerSide = Array(12..<24) + [clearedByYoungerSide]
+    private static let keys = 0..<26
+    /// Each of these keys is alone in its cache, which one side clears.
+    private static let clearedByEstablishedSide = 24
+    private static let clearedByYoungerSide = 25
     private static let removedByTag = 12..<16
     /// These keys get a new value after their removal. It may survive the merge, but the removed value may not.
     private static let writtenAgain = 16..<20
@@ -25,24 +28,31 @@ final class SeparatedLogouts: Workload {
     }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let cache = peer.cache("logins", key: Int.self, value: Int.self, options: .sessions(ttl: .hours(1)))
+        let caches = Self.keys.map { key in
+            let name = Self.isCleared(key) ? "logins-\(key)" : "logins"
+            return peer.cache(name, key: Int.self, value: Int.self, options: .sessions(ttl: .hours(1)))
+        }
         var client = Client { [self] in
             guard isOnEstablishedSide(instance) else { return }
-            await makeCall(cache, removing: Self.removedByEstablishedSide, on: instance)
+            await makeCall(caches, removing: Self.removedByEstablishedSide, on: instance)
         }
-        client.makeCallWhileSeparated = { [self] in await makeCall(cache, removing: Self.removedByYoungerSide, on: instance) }
+        client.makeCallWhileSeparated = { [self] in await makeCall(caches, removing: Self.removedByYoungerSide, on: instance) }
         client.prepare = { [self] in
             for key in Self.keys {
                 let call = recorder.beginCall(.init("logins.set", .write), key: key, on: instance)
-                await recorder.run(call) { try await cache.set(key, key, tags: ["user-\(key)"]) }
+                await recorder.run(call) { try await caches[key].set(key, key, tags: ["user-\(key)"]) }
             }
         }
         client.readAll = { [self] in
             for key in Self.keys {
-                await read(key, cache, on: instance)
+                await read(key, caches[key], on: instance)
             }
         }
         return client
+    }
+
+    private static func isCleared(_ key: Int) -> Bool {
+        key == clearedByEstablishedSide || key == clearedByYoungerSide
     }
 
     private func isOnEstablishedSide(_ instance: Instance) -> Bool {
@@ -50,8 +60,9 @@ final class SeparatedLogouts: Workload {
         return episode.kind.separatesVictim && episode.repairedAt == .never && !episode.victims.contains(instance.number)
     }
 
-    private func makeCall(_ cache: Cache<Int, Int>, removing removedKeys: Range<Int>, on instance: Instance) async {
+    private func makeCall(_ caches: [Cache<Int, Int>], removing removedKeys: [Int], on instance: Instance) async {
         let key = recorder.number(in: Self.keys)
+        let cache = caches[key]
         if removedKeys.contains(key) {
             await logOut(key, cache, on: instance)
         } else {
@@ -65,7 +76,9 @@ final class SeparatedLogouts: Workload {
         guard state.withLock({ $0.logouts[key] == nil }) else { return }
         let call = recorder.beginCall(.init("logins.remove", .write), key: key, on: instance)
         await recorder.run(call) {
-            if Self.removedByTag.contains(key) {
+            if Self.isCleared(key) {
+                try await cache.removeAll()
+            } else if Self.removedByTag.contains(key) {
                 try await cache.removeAll(tagged: "user-\(key)")
             } else {
                 try await cache.remove(key)
