@@ -13,6 +13,14 @@ import Testing
         _ = bench.handle(.connection(dial, outcome))
     }
 
+    private func refuseDials(forSeconds seconds: Int, on bench: GossipBench) {
+        for _ in 0..<(seconds * 10) {
+            for dial in bench.advance(by: .milliseconds(100)).dialIDs {
+                _ = bench.handle(.connection(dial, .refused))
+            }
+        }
+    }
+
     @Test(arguments: [GossipMachine.ConnectionOutcome.timedOut, .refused, .foreign(.settings)])
     func failureDuringTheSearchCountsUntilAMemberJoins(outcome: GossipMachine.ConnectionOutcome) throws {
         let bench = try GossipBench()
@@ -39,9 +47,9 @@ import Testing
         _ = bench.handle(.discovered([], failed: false))
         _ = bench.advance(by: .seconds(60))
         try discover(other, failingWith: .refused, on: bench)
-        _ = bench.advance(by: .seconds(15))
+        refuseDials(forSeconds: 15, on: bench)
         #expect(bench.machine.unreachedAddresses.isEmpty)
-        _ = bench.advance(by: .seconds(15))
+        refuseDials(forSeconds: 15, on: bench)
         #expect(bench.machine.unreachedAddresses.count == 1)
     }
 

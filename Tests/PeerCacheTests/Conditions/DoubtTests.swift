@@ -92,7 +92,11 @@ import Testing
     }
 
     @Test func strictCacheDropsItsLoadedValues() async throws {
-        try await withTestCluster(2, configure: { $0.minimumPeers = 2 }) { cluster in
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            configuration.minimumPeers = 2
+            configuration.strictResetAfter = .seconds(600)
+        }
+        try await withTestCluster(2, configure: configure) { cluster in
             // These quorums let the survivor read by itself.
             let options = CacheOptions(copies: 2, readFrom: 1, ackedBy: 2)
             let rows = rows
@@ -141,7 +145,8 @@ import Testing
             let metrics = String(buffer: MetricsPage.text(peer.statistics)).split(separator: "\n")
             #expect(metrics.contains { $0.hasPrefix("peercache_in_doubt{") && $0.contains("} 1") })
             let page = AdminPage(await peer.clusterStatus(), now: "").overview.text
-            #expect(page.contains("connections to \(address) time out"))
+            let text = page.replacing(/<[^>]*>/, with: "")
+            #expect(text.contains("connections to \(address) time out"))
         }
     }
 }
