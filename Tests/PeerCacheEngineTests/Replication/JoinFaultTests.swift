@@ -454,6 +454,49 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test(arguments: [Removal.tag, .all]) func establishedSideKeepsWhatItWroteAfterItsRemoval(removal: Removal) async throws {
+        try await withSeparatePeers(slowSide: .established, prepare: { _ = Self.sessions($0) }) { established, younger, merge in
+            try await removal.run(on: Self.sessions(established))
+            try await Self.logIn(at: established)
+            try await Self.logIn(at: younger)
+
+            try await merge()
+            #expect(try await Self.sessionCounts(at: [established, younger]) == [Self.rowKeys.count, Self.rowKeys.count])
+        }
+    }
+
+    @Test(arguments: [Removal.tag, .all]) func removalWinsIfBothSidesContinuedAsTheMajority(removal: Removal) async throws {
+        try await withTestCluster(2, prepare: { _ = Self.sessions($0) }) { cluster in
+            try await ClusterClock.sleep(for: .seconds(1))
+            try await cluster.divide([cluster.peers[1]])
+            try await removal.run(on: Self.sessions(cluster.peers[0]))
+            try await ClusterClock.sleep(for: .seconds(1))
+            try await Self.logIn(at: cluster.peers[1])
+
+            try await cluster.heal()
+            #expect(try await Self.sessionCounts(at: cluster.peers) == [0, 0])
+        }
+    }
+
+    @Test func unfinishedClearOfCutOffPeerSparesLaterWrites() async throws {
+        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+            let caches = cluster.peers.map { Self.sessions($0) }
+            try await cluster.settle()
+            let cutOff = cluster.peers[0]
+            try cluster.setLinks(of: [cutOff], areBlocked: true)
+            try await eventually("the majority has replaced the peer", seconds: 180) {
+                cluster.peers.dropFirst().allSatisfy { $0.cluster.routing.view?.member(cutOff.cluster.me)?.status == .dead }
+            }
+            caches[0].untyped.bulkRemover.clearLocally(upTo: cutOff.cluster.makeStamp(above: .zero))
+            try await ClusterClock.sleep(for: .seconds(2))
+            try await Self.logIn(at: cluster.peers[1])
+
+            try cluster.setLinks(of: [cutOff], areBlocked: false)
+            try await cluster.settle()
+            #expect(try await Self.sessionCounts(at: [cluster.peers[1]]) == [Self.rowKeys.count])
+        }
+    }
+
     @Test(arguments: [Removal.tag, .all]) func removalFromBeforeLonePeerStartedSparesItsValues(removal: Removal) async throws {
         try await withCluster(of: 1) { peers in
             try await removal.run(on: Self.sessions(peers[0]))

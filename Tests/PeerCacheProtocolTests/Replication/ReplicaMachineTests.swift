@@ -183,6 +183,25 @@ import PeerCacheTestTraits
         #expect(cluster.servedCount(at: 0) + cluster.servedCount(at: 1) == Slot.count)
     }
 
+    @Test(arguments: [false, true]) func ownerMeetsItsSuccessorAsAGroupOnlyIfItKeptServing(wasPaused: Bool) throws {
+        var cluster = MachineCluster(peers: 2, copies: [2])
+        try cluster.setPlacement([0])
+        cluster.run(seconds: 2)
+        if wasPaused {
+            cluster.handle(.leaseStatus(.lapsed), at: 0)
+        }
+        try cluster.setPlacement([0, 1])
+
+        let machine = cluster.machines[0]
+        let report = SlotReport(origin: machine.origin, slots: SlotSet(Slot.all)) { slot in
+            var copy = machine.states[slot].copy
+            copy?.term = machine.now.reading
+            return copy
+        }
+        let meeting = machine.meeting(with: cluster.machines[1].me, accordingTo: report)
+        #expect((meeting == nil) == wasPaused)
+    }
+
     @Test func survivorIsAMinorityUntilItsPartnerIsReplaced() throws {
         var cluster = MachineCluster(peers: 3, copies: [2])
         try cluster.setPlacement([0, 1])
