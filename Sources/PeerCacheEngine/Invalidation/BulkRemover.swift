@@ -170,7 +170,7 @@ extension BulkRemover {
         let age: TimeSpan = ClusterClock.monotonicNow - registeredAt
         let mayFollowRegistration = clock.later(by: ClusterTime.offsetMax) >= learnedAt.clock.earlier(by: age)
         guard mayFollowRegistration || wasRegisteredBeforeJoin else { return nil }
-        return MissedRemovals.Removal(clock: clock, learnedAt: learnedAt, mayFollowRegistration: mayFollowRegistration)
+        return MissedRemovals.Removal(clock: clock, learnedAt: learnedAt)
     }
 
     /// Call this if the clock has moved backwards.
@@ -179,7 +179,7 @@ extension BulkRemover {
     }
 
     /// Removes the values that were written without knowledge of a removal. If this peer has missed any, it takes O(entries in the store).
-    func applyMissedRemovals(at meeting: GroupMeeting?) {
+    func applyMissedRemovals(at meeting: GroupMeeting) {
         sweepLock.withLock { _ in
             let removals = missed.withLock { $0.take(at: meeting) }
             if !removals.isEmpty {
@@ -188,17 +188,35 @@ extension BulkRemover {
         }
     }
 
-    private func removeValues(coveredBy removals: MissedRemovals, at meeting: GroupMeeting?) {
+    private func removeValues(coveredBy removals: MissedRemovals, at meeting: GroupMeeting) {
         let now = cluster.clock.tick()
         for slot in Slot.all {
-            // Without a limit, the tombstones of a large cache would push out those of logouts, which the merge still needs.
-            let hasRoom = pendingRemovals.hasRoomForMerge
-            let overruled = store.overruleValues(of: cache.index, in: slot, now: now, leavesTombstones: hasRoom) { stamp, tags in
+            let trace = removalTrace(at: meeting)
+            let overruled = store.overruleValues(of: cache.index, in: slot, now: now, leaving: trace) { stamp, tags in
                 removals.covers(stamp, tags: tags, at: meeting)
             }
             guard !overruled.isEmpty else { continue }
             coherence.repaired(slot)
-            pendingRemovals.propagateRemoval(of: overruled)
+            if meeting.isYounger {
+                removeFromBackingStore(overruled)
+            } else {
+                pendingRemovals.propagateRemoval(of: overruled)
+            }
+        }
+    }
+
+    private func removalTrace(at meeting: GroupMeeting) -> OverruledValue.Trace {
+        // A tombstone or a watermark would also remove what the established side has written after its removal.
+        guard !meeting.isYounger else { return .nothing }
+        // Without a limit, the tombstones of a large cache would push out those of logouts, which the merge still needs.
+        return pendingRemovals.hasRoomForMerge ? .tombstone : .watermark
+    }
+
+    /// The tier orders writes by their stamps, so it keeps any later value.
+    private func removeFromBackingStore(_ values: [OverruledValue]) {
+        guard let backingStore else { return }
+        for value in values {
+            backingStore.writeBehind(value.key, hash: cache.key(value.key.bytes).hash, value.tombstoneStamp.successor)
         }
     }
 }

@@ -7,16 +7,13 @@ struct MissedRemovals: Sendable {
         let clock: ClockReading
         /// A stamp that this peer made when the removal arrived.
         let learnedAt: Stamp
-        /// If this is false, the removal precedes all writes of this process, and can matter only for values that it has inherited.
-        let mayFollowRegistration: Bool
 
-        fileprivate func isRevealed(by meeting: GroupMeeting?) -> Bool {
-            meeting?.reveals(removalAt: clock, learnedAt: learnedAt.clock) ?? false
+        fileprivate func isRevealed(by meeting: GroupMeeting) -> Bool {
+            meeting.reveals(removalAt: clock, learnedAt: learnedAt.clock)
         }
 
-        fileprivate func covers(_ written: Stamp, at meeting: GroupMeeting?) -> Bool {
+        fileprivate func covers(_ written: Stamp, at meeting: GroupMeeting) -> Bool {
             let isOwnWrite = written.origin == learnedAt.origin
-            guard let meeting, isRevealed(by: meeting) else { return isOwnWrite && written < learnedAt }
             // Even a write after `learnedAt` counts, because it may have touched or updated a removed value.
             return isOwnWrite || meeting.followsOwnWrite(written)
         }
@@ -60,21 +57,18 @@ struct MissedRemovals: Sendable {
     }
 
     /// Forgets all removals, and returns those that may cover a value.
-    mutating func take(at meeting: GroupMeeting?) -> MissedRemovals {
-        func isRelevant(_ removal: Removal) -> Bool {
-            removal.mayFollowRegistration || removal.isRevealed(by: meeting)
-        }
+    mutating func take(at meeting: GroupMeeting) -> MissedRemovals {
         var relevant = MissedRemovals()
-        if let clear, isRelevant(clear) {
+        if let clear, clear.isRevealed(by: meeting) {
             relevant.clear = clear
         }
-        relevant.byTag = byTag.filter { isRelevant($0.value) }
+        relevant.byTag = byTag.filter { $0.value.isRevealed(by: meeting) }
         self = MissedRemovals()
         return relevant
     }
 
     /// Whether a value matches a removal that its writer had not applied.
-    func covers(_ written: Stamp, tags: ValueTags, at meeting: GroupMeeting?) -> Bool {
+    func covers(_ written: Stamp, tags: ValueTags, at meeting: GroupMeeting) -> Bool {
         if let clear, clear.covers(written, at: meeting) {
             return true
         }

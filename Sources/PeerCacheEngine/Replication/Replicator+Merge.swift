@@ -2,8 +2,7 @@
 extension Replicator {
     /// Applies another group's clears and tag removals, which arrive with its first report or before it. Strict caches never diverge.
     func applyMissedRemovals(after report: SlotReport, by other: PeerID) {
-        guard state.withLock({ $0.machine.wasSeparate(from: other, accordingTo: report) }) else { return }
-        let meeting = state.withLock { $0.machine.meeting(with: other, accordingTo: report) }
+        guard let meeting = state.withLock({ $0.machine.meeting(with: other, accordingTo: report) }) else { return }
         for cache in caches.all where !cache.descriptor.isStrict {
             cache.bulkRemover.applyMissedRemovals(at: meeting)
         }

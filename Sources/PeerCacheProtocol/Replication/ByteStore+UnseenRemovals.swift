@@ -3,6 +3,13 @@ package import PeerCacheStore
 
 /// A value that a merge has removed, because its writer had not seen a removal.
 package struct OverruledValue: Sendable {
+    /// What the store keeps in place of the value.
+    package enum Trace: Sendable {
+        case tombstone
+        case watermark
+        case nothing
+    }
+
     package let key: OwnedKey
     /// The stamp of the tombstone that replaces the value. It is just above the value's, so every later write survives.
     package let tombstoneStamp: Stamp
@@ -68,12 +75,11 @@ extension ByteStore {
     // MARK: Whole slots
 
     /// Removes the matching values of one cache from a slot, in O(entries in the slot).
-    /// - Parameter leavesTombstones: If false, the values are dropped as if they had been evicted.
     package func overruleValues(
         of cache: CacheIndex,
         in slot: Slot,
         now: Tick,
-        leavesTombstones: Bool,
+        leaving trace: OverruledValue.Trace,
         where isOverruled: (Stamp, ValueTags) -> Bool
     ) -> [OverruledValue] {
         let values = localEntries(in: slot, now: now) { id, info in id.cache == cache && info.kind != .removal }
@@ -83,7 +89,7 @@ extension ByteStore {
             guard isOverruled(value.stamp, valueTags) else { continue }
             var stamp = value.stamp
             // The owner still serves, so a concurrent touch can give the value a later stamp.
-            while let later = removeValue(value, through: stamp, leavesTombstone: leavesTombstones, now: now) {
+            while let later = removeValue(value, through: stamp, leaving: trace, now: now) {
                 guard isOverruled(later, valueTags) else { break }
                 stamp = later
             }
@@ -93,12 +99,15 @@ extension ByteStore {
     }
 
     /// Returns the stamp of a later value that has survived, if there is one.
-    private func removeValue(_ value: LocalEntry, through stamp: Stamp, leavesTombstone: Bool, now: Tick) -> Stamp? {
+    private func removeValue(_ value: LocalEntry, through stamp: Stamp, leaving trace: OverruledValue.Trace, now: Tick) -> Stamp? {
         value.key.bytes.withUnsafeBytes { key -> Stamp? in
-            if leavesTombstone {
+            switch trace {
+            case .tombstone:
                 invalidate(value.id, key.bytes, through: stamp, now: now)
-            } else {
+            case .watermark:
                 _ = drop(value.id, key.bytes, below: stamp.successor)
+            case .nothing:
+                discard(value.id, key, stamp: stamp)
             }
             guard let info = entryInfo(value.id, key.bytes), info.kind != .removal, info.stamp > stamp else { return nil }
             return info.stamp

@@ -5,6 +5,8 @@ package struct GroupMeeting: Sendable {
     /// Tag removals arrive when a connection opens, which can be this long before its peer becomes a member.
     private static let connectionLead = TimeSpan.seconds(5)
 
+    /// Whether the other group's values take precedence.
+    package let isYounger: Bool
     let metAt: ClockReading
     /// When this peer joined its own group. It had learned that group's removals by then.
     let joinedAt: ClockReading

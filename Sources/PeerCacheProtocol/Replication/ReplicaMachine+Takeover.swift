@@ -46,6 +46,7 @@ extension ReplicaMachine {
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         recordSeparation(for: status)
         leaseStatus = status
+        servingSince = nil
         // The unreachable peers may still be running, and their values should win a later merge. The older group wins a merge, so treat
         // this peer's group as newly founded.
         if status == .heldInIsolation {
@@ -202,6 +203,9 @@ extension ReplicaMachine {
         if mustWaitForMinority(round) {
             restartTakeover(after: configuration.retryAfter, &effects)
             return
+        }
+        if servingSince == nil {
+            servingSince = now.reading
         }
         takeover = nil
         // Peers that start a cluster together have the same placement, so they all choose the same origin.

@@ -54,6 +54,8 @@ package struct ReplicaMachine: Sendable {
 
     /// The clock reading at which this peer first had an origin.
     private(set) var joinedGroupAt = ClockReading.zero
+    /// The clock reading at which this peer first finished a round of reports under its current lease.
+    var servingSince: ClockReading?
     /// The round of reports that is in progress, if any.
     var takeover: Takeover?
     /// Members that have not reported their copies yet, because they are new or a handoff did not wait for them. They may have writes that

@@ -45,8 +45,6 @@ package struct SlotReport: Hashable, Sendable {
         return origins.filter { $0 != .zero && $0 != ownOrigin }.min()
     }
 
-    var hasCompleteCopy: Bool { copies.contains(where: \.isComplete) }
-
     /// The latest clock reading in the report. The driver rejects the report if this reading is too far in the future.
     package var latestClock: ClockReading {
         copies.reduce(origin) { latest, copy in max(latest, copy.origin, copy.term) }
