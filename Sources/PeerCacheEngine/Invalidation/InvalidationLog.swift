@@ -41,9 +41,9 @@ final class InvalidationLog: Sendable {
             currentBytes = 0
         }
 
-        mutating func takeTargets(invalidatedSince start: MonotonicTime) -> [Target] {
+        mutating func takeTargets(in caches: Set<CacheIndex>, invalidatedSince start: MonotonicTime) -> [Target] {
             let all = older.merging(current) { _, later in later }
-            let targets = all.filter { $0.value >= start }.map(\.key)  // The order does not matter.
+            let targets = all.filter { $0.value >= start && caches.contains($0.key.cacheIndex) }.map(\.key)  // The order does not matter.
             for target in targets {
                 current[target] = nil
                 older[target] = nil
@@ -94,17 +94,26 @@ final class InvalidationLog: Sendable {
     ///   - separation: The time since which the groups have been separate, by the clock of either group.
     ///   - isYounger: Whether the other group's values win. Invalidations of any age then count, and a discarded one clears its cache.
     func repeatInvalidations(since separation: ClockReading, isYounger: Bool) {
+        // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
+        let reloadable = caches.all.filter { $0.sourceLoader.isReloadable && !$0.descriptor.isStrict }
+        repeatInvalidations(in: reloadable, since: separation, isYounger: isYounger)
+    }
+
+    private var droppableCaches: [UntypedCache] {
+        caches.all.filter { $0.sourceLoader.mayDropValues && !$0.descriptor.isStrict && !$0.descriptor.isDeclaredCacheOnly }
+    }
+
+    private func repeatInvalidations(in affected: [UntypedCache], since separation: ClockReading, isYounger: Bool) {
         let separatedFor = cluster.time - separation.earlier(by: ClusterTime.offsetMax).time
         let period: TimeSpan = isYounger ? separatedFor : min(separatedFor, ByteStore.tombstoneLifetime)
         let start = ClusterClock.monotonicNow - period
         if isYounger {
             clearCaches(withInvalidationsDiscardedSince: start)
         }
-        let targets = state.withLock { $0.takeTargets(invalidatedSince: start) }
+        let indices = Set(affected.map(\.index))
+        let targets = state.withLock { $0.takeTargets(in: indices, invalidatedSince: start) }
         let targetsByCache = Dictionary(grouping: targets, by: \.cacheIndex)
-
-        // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
-        for cache in caches.all where cache.sourceLoader.isReloadable && !cache.descriptor.isStrict {
+        for cache in affected {
             enqueue(targetsByCache[cache.index] ?? [], of: cache)
         }
     }
@@ -118,14 +127,15 @@ final class InvalidationLog: Sendable {
             let before = previous.member(member.record.id)
             let mayServeThisProcess = ownStart.map { member.record.started < $0 } ?? true
             guard mayServeThisProcess, before?.status.isPresent != true else { continue }
-            repeatInvalidations(since: before?.since ?? member.record.started, isYounger: false)
+            // The member may only have been paused, so no written value may be lost.
+            repeatInvalidations(in: droppableCaches, since: before?.since ?? member.record.started, isYounger: false)
         }
     }
 
     private func clearCaches(withInvalidationsDiscardedSince start: MonotonicTime) {
         let discarded = state.withLock { exchange(&$0.discardedThrough, with: [:]) }
-        for cache in caches.all where cache.sourceLoader.isReloadable && !cache.descriptor.isStrict {
-            guard let time = discarded[cache.index], time >= start, !cache.descriptor.isDeclaredCacheOnly else { continue }
+        for cache in droppableCaches {
+            guard let time = discarded[cache.index], time >= start else { continue }
             pendingRemovals.enqueue(.cache(cache.index))
         }
     }

@@ -29,13 +29,13 @@ extension Replicator {
     /// Returns what this peer's group has removed. Call this before a restart empties the store.
     func removalsByOwnGroup() -> GroupRemovals {
         guard let origin = state.withLock({ $0.machine.servingOrigin }) else { return GroupRemovals() }
-        // The other group may consist of former members. Repeating a clear that they have applied would remove all their later values.
+        // The other group may consist of former members. Repeating a removal that they have applied would remove their later values.
         var separation = origin
         for member in cluster.routing.view?.members ?? [] where member.status == .dead {
             separation = max(separation, member.since)
         }
         return GroupRemovals(
-            keys: store.removedKeys(since: origin, rewrittenSince: separation, now: cluster.clock.tick()),
+            keys: store.removedKeys(since: separation, now: cluster.clock.tick()),
             tags: store.tagLog.records(since: separation),
             clearedCaches: caches.all.map(\.index).filter { store.clearWatermark($0).clock >= separation }
         )

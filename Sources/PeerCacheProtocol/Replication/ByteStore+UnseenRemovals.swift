@@ -115,14 +115,13 @@ extension ByteStore {
     }
 
     /// Returns the keys that were removed at or after `since`, in O(entries in the store).
-    /// - Parameter rewrittenSince: Replaces `since` for the keys that have a value again.
-    package func removedKeys(since: ClockReading, rewrittenSince: ClockReading, now: Tick) -> [OwnedKey] {
+    package func removedKeys(since: ClockReading, now: Tick) -> [OwnedKey] {
         func wasRemoved(_ entry: LocalEntry) -> Bool {
             if entry.isRemoval {
                 return entry.stamp.clock >= since
             }
             let removedAt: ClockReading = entry.key.bytes.withUnsafeBytes { removalHistory.lastRemoval(of: entry.id, $0) }
-            return removedAt >= rewrittenSince
+            return removedAt >= since
         }
         var keys: [OwnedKey] = []
         for slot in Slot.all {
