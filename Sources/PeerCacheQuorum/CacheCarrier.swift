@@ -113,7 +113,7 @@ package final class CacheCarrier: Plugin {
             return declaredBefore.filter { cache in !declarers.keys.contains { $0.matches(cache) } }
         }
         for cache in abandoned {
-            evictEntries(of: cache)
+            Self.evictEntries(of: cache, in: cluster)
         }
     }
 
@@ -125,10 +125,18 @@ package final class CacheCarrier: Plugin {
         return member.status != .left
     }
 
-    /// Leaves watermarks, so that no older value can take an entry's place. This takes O(entries in the store).
-    private func evictEntries(of cache: UntypedCache) {
-        let store = cache.entries.store
+    /// Evicts a cache's current entries. The scan runs in a task, because writes wait while the placement changes.
+    package static func evictEntries(of cache: UntypedCache, in cluster: Cluster) {
         let stamp = cluster.makeStamp(above: .zero)
+        let task = cluster.tasks.start { Self.dropEntries(of: cache, below: stamp, in: cluster) }
+        if task == nil {
+            dropEntries(of: cache, below: stamp, in: cluster)
+        }
+    }
+
+    /// Leaves watermarks, so that no older value can take an entry's place. This takes O(entries in the store).
+    private static func dropEntries(of cache: UntypedCache, below stamp: Stamp, in cluster: Cluster) {
+        let store = cache.entries.store
         let now = cluster.clock.tick()
         for slot in Slot.all where !store.isEmpty(slot) {
             for bucket in BucketIndex.all(of: slot) {

@@ -43,7 +43,8 @@ extension CachePeer {
         guard replaced.descriptor.failure == nil, replaced.index != cache.index else { return }
         let store = engine.store
         store.raiseClearWatermark(cache.index, to: store.clearWatermark(replaced.index))
-        store.raiseClearWatermark(replaced.index, to: cluster.makeStamp(above: .zero))
+        // A concurrent report could publish a raised clear watermark as a `removeAll` of the shared name.
+        CacheCarrier.evictEntries(of: replaced, in: cluster)
     }
 
     /// The name is hashed, because it may already have the maximum length.
