@@ -1,6 +1,7 @@
 import PeerCacheCore
-import PeerCacheProtocol
 import Testing
+
+@testable import PeerCacheProtocol
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct ReplicaMachineTests {
