@@ -392,7 +392,7 @@ import PeerCacheTestTraits
     /// A merge adds a minority's value if the majority has no entry for its key.
     @Test func bucketInvalidationLeavesTombstonesForCacheOnlyValues() async throws {
         try await withRegions { regions in
-            let options = CacheOptions(copies: 2, ackedBy: 2, nearFor: .zero)
+            let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
             let caches = regions.eu.peers.map { $0.cache("written", key: Int.self, value: String.self, options: options) }
             try await regions.eu.settle()
             try await caches[0].set(1, "invalidated")
