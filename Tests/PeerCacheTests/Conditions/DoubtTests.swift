@@ -145,7 +145,7 @@ import Testing
             let metrics = String(buffer: MetricsPage.text(peer.statistics)).split(separator: "\n")
             #expect(metrics.contains { $0.hasPrefix("peercache_in_doubt{") && $0.contains("} 1") })
             let page = AdminPage(await peer.clusterStatus(), now: "").overview.text
-            let text = page.replacing(/<[^>]*>/, with: "")
+            let text = page.replacing(/<[^>]*>/, with: "").replacing("\u{A0}", with: " ")
             #expect(text.contains("connections to \(address) time out"))
         }
     }

@@ -18,17 +18,6 @@ extension TestCluster {
 
 /// Waits until a group that was cut off serves all slots by itself.
 func waitUntilResumed(_ group: [CachePeer]) async throws {
-    defer {
-        for peer in group {
-            print(
-                "DBG",
-                peer.cluster.routing.view?.members.map(\.status) ?? [],
-                peer.engine.replicator.lease.isHeld,
-                peer.engine.replicator.counts,
-                peer.readiness.reasons
-            )
-        }
-    }
     try await eventually("the minority has resumed", seconds: 180) {
         group.allSatisfy { peer in
             let replicator = peer.engine.replicator
