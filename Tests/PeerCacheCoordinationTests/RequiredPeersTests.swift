@@ -4,6 +4,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 @testable import PeerCacheCoordination
 @testable import PeerCacheTestSupport
 
@@ -54,6 +55,22 @@ import Testing
                 }
                 try await eventually("the work stops") { isRunning.withLock { !$0 } }
             }
+        }
+    }
+
+    @Test func logAndAdminPageReportTheShortage() async throws {
+        let log = RecordedLog()
+        let configuration = testConfiguration { configuration in
+            configuration.requiredPeers = 2
+            configuration.logger = log.logger
+        }
+        try await withRunningPeer(configuration) { peer in
+            try await ClusterClock.sleep(for: .seconds(5))
+            #expect(log.lines.contains { $0.hasPrefix("warning Fewer members than `requiredPeers`") })
+            #expect(peer.readiness.reasons.contains { $0.contains("peer port") })
+            let findings = await peer.clusterStatus().findings
+            #expect(findings.contains { $0.title == "The cluster has too few members" })
+            #expect(findings.allSatisfy { !$0.remedy.hasPrefix("Nothing to do") })
         }
     }
 

@@ -71,7 +71,7 @@ import Testing
         #expect(bench.machine.unreachedAddresses.isEmpty)
     }
 
-    @Test(arguments: [DeathCause.crashed, .silent]) func deadMemberCountsUnlessItHasCrashed(cause: DeathCause) throws {
+    @Test(arguments: [DeathCause.crashed, .silent]) func deadMemberCountsLaterIfItHasCrashed(cause: DeathCause) throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let alive = Member(GossipBench.record(20), status: .alive)
@@ -82,9 +82,12 @@ import Testing
         }
         _ = bench.handle(.connection(connection, .closedByPeer(.leaving)))
         _ = bench.handle(.discovered([other], failed: false))
-        _ = bench.advance(by: .seconds(90))
+        _ = bench.advance(by: .seconds(50))
+        _ = bench.handle(.discovered([other], failed: false))
         try #require(bench.status(20) == .dead)
         #expect(bench.machine.unreachedAddresses.isEmpty == (cause == .crashed))
+        _ = bench.advance(by: .seconds(40))
+        #expect(bench.machine.unreachedAddresses.count == 1)
     }
 
     @Test func emptyResultEndsTheDoubtButFailedLookupDoesNot() throws {
@@ -96,12 +99,36 @@ import Testing
         #expect(bench.machine.unreachedAddresses.isEmpty)
     }
 
-    @Test func predecessorThatLeftDoesNotCount() throws {
+    private func makeBenchAfterLeave(failingWith outcome: GossipMachine.ConnectionOutcome) throws -> GossipBench {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(20))
         _ = bench.handle(.connection(connection, .closedByPeer(.leaving)))
         try #require(bench.status(20) == .left)
-        try discover(other, failingWith: .timedOut, on: bench)
+        try discover(other, failingWith: outcome, on: bench)
+        return bench
+    }
+
+    @Test(arguments: [GossipMachine.ConnectionOutcome.timedOut, .foreign(.settings)])
+    func addressOfALeaverCountsAfterAMinute(outcome: GossipMachine.ConnectionOutcome) throws {
+        let bench = try makeBenchAfterLeave(failingWith: outcome)
+        _ = bench.advance(by: .seconds(50))
+        _ = bench.handle(.discovered([other], failed: false))
+        #expect(bench.machine.unreachedAddresses.isEmpty)
+        _ = bench.advance(by: .seconds(11))
+        _ = bench.handle(.discovered([other], failed: false))
+        #expect(bench.machine.unreachedAddresses.count == 1)
+    }
+
+    @Test func addressOfALeaverDoesNotCountBeforeTheNextLookup() throws {
+        let bench = try makeBenchAfterLeave(failingWith: .timedOut)
+        _ = bench.advance(by: .seconds(66))
+        #expect(bench.machine.unreachedAddresses.isEmpty)
+    }
+
+    @Test func refusalsAtTheAddressOfALeaverDoNotCount() throws {
+        let bench = try makeBenchAfterLeave(failingWith: .refused)
+        refuseDials(forSeconds: 70, on: bench)
+        _ = bench.handle(.discovered([other], failed: false))
         #expect(bench.machine.unreachedAddresses.isEmpty)
     }
 }

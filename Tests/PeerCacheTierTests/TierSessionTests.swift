@@ -3,6 +3,7 @@ import PeerCacheTestTraits
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 @testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 @testable import PeerCacheTier
@@ -30,6 +31,35 @@ import Testing
         let untyped = cache.untyped
         let key = (0..<1_000).first { !untyped.cluster.routing.isOwned(untyped.descriptor.hash($0.keyBytes)) }
         return try #require(key)
+    }
+
+    @Test func adminPageReportsAnOutageUntilItEnds() async throws {
+        try await withSessions(1) { peers, sessions in
+            store.setMode(.fails)
+            await #expect(throws: PeerCacheError.self) { try await sessions[0].set("id", "Ada") }
+            try await ClusterClock.sleep(for: .seconds(5))
+            let during = await peers[0].clusterStatus().findings
+            #expect(during.contains { $0.title.hasSuffix("cannot use the tier") })
+
+            try await repairStore(of: peers)
+            try await ClusterClock.sleep(for: .seconds(10))
+            let after = await peers[0].clusterStatus().findings
+            #expect(after.allSatisfy { !$0.title.hasSuffix("cannot use the tier") })
+        }
+    }
+
+    @Test func onlyUnsentValuesCountAsLost() async throws {
+        try await withSessions(1) { peers, sessions in
+            try await sessions[0].set("sent", "Ada")
+            let carts = peers[0].cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+            try await waitUntilFlushed(peers)
+            store.setMode(.fails)
+            try await expectError(.indeterminate) { try await carts.set(1, "unsent") }
+            await peers[0].stop()
+            let loss = peers[0].engine.replicator.countUnreplicatedValues(ignoring: [])
+            #expect(loss.total == 1)
+            #expect(loss.cacheOnly == 1)
+        }
     }
 
     @Test(arguments: [BreakableStore.Mode.fails, .hangs], [1, 2])

@@ -33,6 +33,20 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true]) func singletonLeaseIsNotALoss(hasSession: Bool) async throws {
+        try await DeployedPeer.run(host: "10.0.0.1") { last in
+            let leases = last.peer.cache("peercache.singletons", key: String.self, value: String.self)
+            try await leases.set("job", "released")
+            if hasSession {
+                try await last.sessions.set(1, "user")
+            }
+            await last.peer.stop()
+            let warnings = last.log.lines.filter { $0.hasPrefix("warning Cache peer has left") }
+            #expect(warnings.count == (hasSession ? 1 : 0))
+            #expect(warnings.allSatisfy { $0.contains("lost 1 unreplicated value, which cannot be reloaded") })
+        }
+    }
+
     @Test func lastPeerLogsItsSessionsAsLost() async throws {
         try await DeployedPeer.run(host: "10.0.0.1") { last in
             try await last.fillSessions()
