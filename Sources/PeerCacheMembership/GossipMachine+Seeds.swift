@@ -18,7 +18,9 @@ extension GossipMachine {
             let isValid = address.port > 0 && !address.host.isEmpty
             guard isValid, !newSeeds.contains(address) else { continue }
             if newSeeds.count < configuration.candidatesMax {
-                newSeeds[address] = seeds[address] ?? makeSeed(at: address)
+                var seed = seeds[address] ?? makeSeed(at: address)
+                seed.failure?.isRelisted = true
+                newSeeds[address] = seed
             } else {
                 droppedCount += 1
             }

@@ -182,10 +182,18 @@ extension GossipMachine {
     struct Seed: Sendable {
         /// A series of failed dials that leave open whether another instance runs at the address.
         struct Failure: Sendable {
+            /// What became of the latest member at the address.
+            enum Occupant: Sendable {
+                case unknown
+                case unresponsive
+                case exited
+            }
+
             var since: Instant
             var cause: UnreachedAddress.Cause
-            /// Whether the address has belonged to a member.
-            var followsMember: Bool
+            var occupant: Occupant
+            /// Whether a lookup has returned the address since the first failure.
+            var isRelisted: Bool
         }
 
         var dialAt: Instant

@@ -4,6 +4,8 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// How long dials may fail if a deploy can explain it. Discovery lists a successor before it listens, and a lost machine for a while.
     private static let deployGrace = Duration.seconds(20)
+    /// How long dials may fail after the member has left or crashed. DNS can list its address for another 30 seconds.
+    private static let exitGrace = Duration.seconds(60)
     /// How long other dials may fail. The route to a new instance can take a moment to appear.
     private static let routingGrace = Duration.seconds(2)
 
@@ -13,14 +15,21 @@ extension GossipMachine {
         var unreached: [UnreachedAddress] = []
         for (address, seed) in seeds where seed.isListed && !seed.isKnown {
             guard let failure = seed.failure else { continue }
-            let mayBeDeploy = failure.cause == .refused || failure.followsMember
-            let grace = mayBeDeploy ? Self.deployGrace : Self.routingGrace
-            let isLasting = failure.since < searchEndsAt || now - failure.since >= grace
-            if isLasting {
+            if isLasting(failure) {
                 unreached.append(UnreachedAddress(address: address, cause: failure.cause))
             }
         }
         return unreached
+    }
+
+    private func isLasting(_ failure: Seed.Failure) -> Bool {
+        if failure.occupant == .exited {
+            // The last lookup may precede the exit, because a cluster's lookups can be further apart than the grace period.
+            return failure.isRelisted && now - failure.since >= Self.exitGrace
+        }
+        let mayBeDeploy = failure.cause == .refused || failure.occupant == .unresponsive
+        let grace = mayBeDeploy ? Self.deployGrace : Self.routingGrace
+        return failure.since < searchEndsAt || now - failure.since >= grace
     }
 
     var hasOtherPresentMember: Bool { members.values.contains(where: isOtherPresentMember) }
@@ -28,17 +37,19 @@ extension GossipMachine {
     /// Records a failed dial, if its address is a seed. O(members).
     mutating func recordSeedFailure(at address: PeerAddress, outcome: ConnectionOutcome) {
         guard var seed = seeds[address], !seed.isKnown else { return }
-        let member = latestMember(at: address, seed)
-        let hasExited = member?.status == .left || member?.cause == .crashed
-        guard let cause = Self.cause(of: outcome, at: address), !hasExited else {
+        let occupant = latestOccupant(of: address, seed)
+        let cause = Self.cause(of: outcome, at: address)
+        let isExpectedRefusal = occupant == .exited && cause == .refused
+        guard let cause, !isExpectedRefusal else {
             seeds.change(address) { $0.failure = nil }
             return
         }
-        seed.failure = Seed.Failure(since: seed.failure?.since ?? now, cause: cause, followsMember: member != nil)
+        let isRelisted = seed.failure?.isRelisted ?? false
+        seed.failure = Seed.Failure(since: seed.failure?.since ?? now, cause: cause, occupant: occupant, isRelisted: isRelisted)
         seeds[address] = seed
 
         // A cluster's lookups are rare, so a survivor would not notice in time that the address is no longer listed.
-        if hadContact, !hasOtherPresentMember, let due = resolveAt {
+        if occupant != .exited, hadContact, !hasOtherPresentMember, let due = resolveAt {
             resolveAt = min(due, now + configuration.resolveEveryAlone)
         }
     }
@@ -59,8 +70,11 @@ extension GossipMachine {
         }
     }
 
-    private func latestMember(at address: PeerAddress, _ seed: Seed) -> Member? {
+    private func latestOccupant(of address: PeerAddress, _ seed: Seed) -> Seed.Failure.Occupant {
         let occupants = members.values.filter { $0.record.address == address || $0.record.id == seed.lastResponder }
-        return occupants.max { $0.record.started < $1.record.started }
+        let latest = occupants.max { $0.record.started < $1.record.started }
+        guard let latest else { return .unknown }
+        let hasExited = latest.status == .left || latest.cause == .crashed
+        return hasExited ? .exited : .unresponsive
     }
 }
