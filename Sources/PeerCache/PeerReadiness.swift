@@ -69,7 +69,7 @@ extension CachePeer {
             reasons.append("no member list yet")
         }
         if let shortage = cluster.peerShortage {
-            reasons.append("\(shortage); the others must start, and be listed in `discovery`, without waiting for readiness")
+            reasons.append("\(shortage); start more instances, or check that the peer port is open and `discovery` lists unready ones")
         }
         for value in everywhereValues.all where value.age == nil {
             reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")

@@ -1,4 +1,5 @@
 internal import PeerCacheEngine
+internal import PeerCacheTier
 
 extension CachePeer {
     /// Passes the current faults to the ``ConditionTracker``, and logs its events. Housekeeping calls this at every tick.
@@ -30,11 +31,17 @@ extension CachePeer {
         for member in health.sickMembers.keys {
             observations[.peer(member)] = .sickPeer(health[member], address: address(of: member))
         }
+        if let shortage = cluster.peerShortage {
+            observations[.clusterSize] = .peerShortage(shortage, address: address(of: cluster.me))
+        }
         // An observer owns no keys, so it has neither a lease nor takeovers.
         guard !isObserver else { return observations }
 
         if let lapse = engine.replicator.lease.lapse {
             observations[.lease] = .lapsedLease(timeUntilIsolation: lapse.timeUntilIsolation, addresses: lapse.missingVoters.map(address))
+        }
+        if let tier, !tier.isUp {
+            observations[.tier] = .tierOutage(address: address(of: cluster.me))
         }
         observations[.discovery] = .inDoubt(about: cluster.unreachedAddresses)
         observations[.takeover] = .waitingTakeover(addresses: engine.replicator.membersAwaitedByTakeover.map(address))

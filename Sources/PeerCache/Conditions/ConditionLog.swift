@@ -2,19 +2,22 @@ internal import PeerCacheAdmin
 internal import PeerCacheEngine
 
 /// Logs the events of the ``ConditionTracker``: a warning when a condition begins, and a notice when it ends.
+/// The tier has no messages here, because it logs its own failures and reconnects.
 enum ConditionLog {
     static func write(_ event: ConditionTracker.Event, to logger: Logger) {
         switch event {
         case .began(let subject, let condition):
+            guard let message = warning(about: subject) else { return }
             var metadata = metadata(subject, condition)
             metadata[LogKey.reason.rawValue] = "\(condition.reason)"
-            logger.warning(warning(about: subject), metadata: metadata)
+            logger.warning(message, metadata: metadata)
         case .ended(let subject, let condition):
-            logger.notice(recovery(of: subject), metadata: metadata(subject, condition))
+            guard let message = recovery(of: subject) else { return }
+            logger.notice(message, metadata: metadata(subject, condition))
         }
     }
 
-    private static func warning(about subject: ConditionTracker.Subject) -> Logger.Message {
+    private static func warning(about subject: ConditionTracker.Subject) -> Logger.Message? {
         switch subject {
         case .peer:
             "Peer is slow or unreachable; check it for blocking calls, CPU limits and network faults"
@@ -26,12 +29,16 @@ enum ConditionLog {
             "Takeover is waiting for other peers; check that they are running and reachable"
         case .discovery:
             "Cannot reach any discovered peer, so loaded values are kept for at most 5 s; check the peer port and `discovery`"
+        case .clusterSize:
+            "Fewer members than `requiredPeers`, so sessions and claims fail; start more instances, or check the peer port and `discovery`"
+        case .tier:
+            nil
         case .loads:
             "Peer has failing or slow loads while other peers' loads succeed; check its database connection, pool and release"
         }
     }
 
-    private static func recovery(of subject: ConditionTracker.Subject) -> Logger.Message {
+    private static func recovery(of subject: ConditionTracker.Subject) -> Logger.Message? {
         switch subject {
         case .peer:
             "Peer has recovered"
@@ -42,7 +49,11 @@ enum ConditionLog {
         case .takeover:
             "Takeover is no longer waiting"
         case .discovery:
-            "This peer has joined other peers, or discovery no longer lists any"
+            "Normal caching has resumed, because this peer has joined other peers or no longer discovers an unreachable one"
+        case .clusterSize:
+            "The cluster has reached `requiredPeers`"
+        case .tier:
+            nil
         case .loads:
             "Peer's loads no longer differ from those of other peers"
         }

@@ -12,6 +12,8 @@ struct ConditionTracker: Sendable {
         case lease
         case takeover
         case discovery
+        case clusterSize
+        case tier
         case peer(PeerID)
         /// The loads that run on a peer, which may be this one.
         case loads(PeerID)
@@ -20,7 +22,7 @@ struct ConditionTracker: Sendable {
             switch self {
             case .peer(let id), .loads(let id):
                 id
-            case .process, .lease, .takeover, .discovery:
+            case .process, .lease, .takeover, .discovery, .clusterSize, .tier:
                 nil
             }
         }

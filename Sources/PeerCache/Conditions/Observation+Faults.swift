@@ -14,7 +14,7 @@ extension ConditionTracker.Observation {
     /// Every takeover waits while the other members compute the new placement, which is slow on a busy machine.
     private static let takeoverPersistence = TimeSpan.seconds(2)
     /// Instances that start together do not listen at the same moment.
-    private static let doubtPersistence = TimeSpan.seconds(3)
+    private static let missingPeerPersistence = TimeSpan.seconds(3)
 
     static func sickPeer(_ health: PeerHealth, address: String) -> Self? {
         let reason: String
@@ -71,7 +71,16 @@ extension ConditionTracker.Observation {
                 "\(first.address) cannot be joined: \(mismatch.advice)"
             }
         let condition = Condition(.inDoubt, addresses: unreached.map(\.address.description), reason: reason)
-        return Self(condition: condition, persistence: doubtPersistence, repeatsWarning: true)
+        return Self(condition: condition, persistence: missingPeerPersistence, repeatsWarning: true)
+    }
+
+    static func peerShortage(_ reason: String, address: String) -> Self {
+        let condition = Condition(.peerShortage, addresses: [address], reason: reason)
+        return Self(condition: condition, persistence: missingPeerPersistence, repeatsWarning: true)
+    }
+
+    static func tierOutage(address: String) -> Self {
+        Self(condition: Condition(.tierOutage, addresses: [address], reason: "the tier is unavailable"))
     }
 
     static func waitingTakeover(addresses: [String]) -> Self? {

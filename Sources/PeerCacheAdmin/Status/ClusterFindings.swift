@@ -21,8 +21,8 @@ extension ClusterStatus {
         }
         let urgent = problems.filter { $0.level == .wrong }
         var transient = problems.filter { $0.level != .wrong }
-        // Without a majority, these problems do not resolve by themselves, so "Nothing to do" would contradict the urgent remedy.
-        if mayBePartitioned || hasLapsedLease {
+        // Without enough peers, these problems do not resolve by themselves, so "Nothing to do" would contradict the urgent remedy.
+        if mayBePartitioned || hasLapsedLease || hasPeerShortage {
             for index in transient.indices {
                 transient[index].remedy = ""
             }

@@ -7,10 +7,32 @@ extension ClusterStatus {
     }
 
     var conditionFindings: [Finding] {
-        [peersInDoubt, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers].compactMap { $0 }
+        [peersInDoubt, peerShortage, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers].compactMap { $0 }
     }
 
     var hasLapsedLease: Bool { !reports(of: .lapsedLease).isEmpty }
+
+    var hasPeerShortage: Bool { !reports(of: .peerShortage).isEmpty }
+
+    private var peerShortage: Finding? {
+        let reports = reports(of: .peerShortage)
+        guard !reports.isEmpty else { return nil }
+        return .wrong(
+            title: "The cluster has too few members",
+            detail: "Sessions and claims fail, and no singleton runs. \(reasons(in: reports))",
+            remedy: "Start more instances. If they are running, check that the peer port is open and that discovery lists unready ones."
+        )
+    }
+
+    private var tierOutage: Finding? {
+        let reports = reports(of: .tierOutage)
+        guard !reports.isEmpty else { return nil }
+        return .wrong(
+            title: title(for: reports, singular: "cannot use the tier", plural: "peers cannot use the tier"),
+            detail: "Writes and misses fail in caches that require the tier, such as sessions. Other caches continue without it.",
+            remedy: "Check the tier's server. The log of \(Finding.list(addresses(in: reports))) has the cause."
+        )
+    }
 
     private var sickPeers: Finding? {
         namedPeers(
