@@ -1,3 +1,4 @@
+internal import PeerCacheAdmin
 internal import PeerCacheEngine
 internal import PeerCacheQuorum
 
@@ -17,6 +18,7 @@ extension CachePeer {
         let isHandoffComplete = await waitForHandoff(transport, others, deadline)
         // Determine the cause now, because every member is disconnected once the transport has stopped.
         let cause = causeOfFailedHandoff
+        let wasLastHolder = isLastHolder
 
         let areRemovalsAcknowledged = await engine.removalRetrier.drain(within: .seconds(1))
         if !areRemovalsAcknowledged {
@@ -35,8 +37,14 @@ extension CachePeer {
             cluster.logger.info("Cache peer has left", metadata: metadata)
             return
         }
+        // A singleton's lease is not application data, and the next instance acquires a new one.
+        let loss = engine.replicator.countUnreplicatedValues(ignoring: [LibraryCaches.singletons])
+        if wasLastHolder, loss.total == 0 {
+            cluster.logger.info("Cache peer has left", metadata: metadata)
+            return
+        }
         cluster.logger.warning(
-            "Cache peer has left without completing the handoff and lost \(describeLoss()): \(cause)",
+            "Cache peer has left without completing the handoff and lost \(describeLoss(loss)): \(cause)",
             metadata: metadata
         )
     }
@@ -60,8 +68,10 @@ extension CachePeer {
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
-    private func describeLoss() -> String {
-        let loss = engine.replicator.countUnreplicatedValues()
+    private func describeLoss(_ loss: (total: Int, cacheOnly: Int)) -> String {
+        if loss.total == 1 {
+            return "1 unreplicated value, which \(loss.cacheOnly == 1 ? "cannot" : "can") be reloaded"
+        }
         return "\(loss.total) unreplicated values, of which \(loss.cacheOnly) cannot be reloaded"
     }
 

@@ -55,6 +55,10 @@ package final class CacheTier: BackingStore {
         }
     }
 
+    package func hasPendingChange(of key: OwnedKey) -> Bool {
+        tier.state.withLock { $0.outbox.covers(key) }
+    }
+
     package func mayHaveDroppedValue(hash: UInt64, writtenAt stamp: Stamp) -> Bool {
         guard let dropped = tier.state.withLock({ $0.droppedValues[BucketIndex(hash: hash)] }) else { return false }
         return stamp <= dropped

@@ -16,6 +16,8 @@ package protocol BackingStore: AnyObject, WriteObserver {
     func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// Calls `next` with true when all writes of the key have reached the store, or with false if the store is unreachable.
     func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable (Bool) -> Void)
+    /// Whether a change of the key, or a clear of its cache, has not reached the store yet.
+    func hasPendingChange(of key: OwnedKey) -> Bool
     /// Whether a written value may not have been sent to the store, for example because it was evicted first. This is tracked only
     /// if the cache requires the tier.
     func mayHaveDroppedValue(hash: UInt64, writtenAt stamp: Stamp) -> Bool

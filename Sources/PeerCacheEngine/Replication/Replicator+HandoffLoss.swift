@@ -24,40 +24,54 @@ extension Replicator {
         }
     }
 
-    /// Counts the values of primary-backup caches that no remaining peer is known to have. This reads every slot that has such values.
-    package func countUnreplicatedValues() -> (total: Int, cacheOnly: Int) {
+    /// Counts the values of primary-backup caches that neither a remaining peer nor the tier is known to have.
+    /// This reads every slot that has such values.
+    package func countUnreplicatedValues(ignoring cacheNames: Set<String>) -> (total: Int, cacheOnly: Int) {
         guard let receipts = handoffReceipts.withLock({ $0 }) else { return (0, 0) }
         let routing = cluster.routing
-        let primaryBackupCaches = caches.all.filter { !$0.descriptor.isStrict }
-        let cacheOnlyIndices = cacheOnlyCaches.map(\.index)
+        let primaryBackupCaches = caches.all.filter { !$0.descriptor.isStrict && !cacheNames.contains($0.name) }
+        let cacheOnlyIndices = primaryBackupCaches.filter { !$0.sourceLoader.isReloadable }.map(\.index)
         var total = 0
         var cacheOnly = 0
         for slot in Slot.all where hasReplica(slot) && !store.isEmpty(slot) {
             let lostCaches = primaryBackupCaches.filter { cache in
                 !receipts.isStoredElsewhere(slot, cache: cache.index, copies: cache.descriptor.options.copies, in: routing)
             }
-            for (cache, count) in valueCounts(in: slot, of: lostCaches.map(\.index)) {
-                total += count
-                if cacheOnlyIndices.contains(cache) {
-                    cacheOnly += count
+            for value in localValues(in: slot, of: lostCaches.map(\.index)) where !isInTier(value) {
+                total += 1
+                if cacheOnlyIndices.contains(value.key.cache) {
+                    cacheOnly += 1
                 }
             }
         }
         return (total, cacheOnly)
     }
 
-    private func valueCounts(in slot: Slot, of indices: [CacheIndex]) -> [CacheIndex: Int] {
-        guard !indices.isEmpty else { return [:] }
+    private struct LocalValue {
+        let key: OwnedKey
+        let hash: UInt64
+        let info: EntryInfo
+    }
+
+    private func isInTier(_ value: LocalValue) -> Bool {
+        // Tagged values bypass the tier.
+        guard let tier = caches[value.key.cache]?.owner.backingStore, value.info.tagCount == 0 else { return false }
+        return !tier.hasPendingChange(of: value.key) && !tier.mayHaveDroppedValue(hash: value.hash, writtenAt: value.info.stamp)
+    }
+
+    private func localValues(in slot: Slot, of indices: [CacheIndex]) -> [LocalValue] {
+        guard !indices.isEmpty else { return [] }
         let now = cluster.clock.tick()
-        var counts: [CacheIndex: Int] = [:]
+        var values: [LocalValue] = []
         for offset in 0..<BucketIndex.perSlot {
             guard let bucket = BucketIndex(index: slot.index * BucketIndex.perSlot + offset) else { continue }
-            _ = store.readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
+            _ = store.readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, keyBytes, info, _ in
                 if !info.isTombstone, indices.contains(id.cache) {
-                    counts[id.cache, default: 0] += 1
+                    let key = OwnedKey(cache: id.cache, bytes: Array(keyBytes))
+                    values.append(LocalValue(key: key, hash: id.hash, info: info))
                 }
             }
         }
-        return counts
+        return values
     }
 }
