@@ -343,7 +343,7 @@ package final class Tier: Plugin {
             waiter()
         }
 
-        let message: Logger.Message = "Tier is unavailable; continuing without it and retrying"
+        let message: Logger.Message = "Tier is unavailable; retrying. Writes and misses fail in caches that require it, such as sessions"
         logger.log(level: aborted.isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 

@@ -8,7 +8,7 @@ final class MarkerFailureLog: Sendable {
         guard throttle.admits() else { return }
         let cache = sessions.cache
         cache.cluster.logger.warning(
-            "Failed to store a logout marker, so a running request can restore the session; check for unreachable or overloaded peers",
+            "Failed to store a logout marker, so a running request can restore the session; check the peers, and the tier if there is one",
             metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"]
         )
     }

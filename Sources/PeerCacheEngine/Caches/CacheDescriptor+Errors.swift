@@ -56,7 +56,7 @@ extension CacheDescriptor {
     func missingFromTierError(at stamp: Stamp) -> EngineError {
         EngineError(
             .indeterminate,
-            "Cache \"\(name)\": the change may not survive a restart, because the tier is unavailable or has not received it.",
+            "Cache \"\(name)\": the change may not survive a restart, because the tier has not confirmed it",
             underlying: QueuedTierWrite(stamp: stamp)
         )
     }
@@ -69,8 +69,8 @@ extension CacheDescriptor {
         )
     }
 
-    func unconfirmedError(because reason: String, in cluster: Cluster) -> EngineError {
-        let message = "Cache \"\(name)\": the invalidation is not confirmed, because \(reason). Retry the call."
+    func unconfirmedError(because reason: String, remedy: String = "Retry the call.", in cluster: Cluster) -> EngineError {
+        let message = "Cache \"\(name)\": the invalidation is not confirmed, because \(reason). \(remedy)"
         return EngineError(.indeterminate, cluster.explain(message))
     }
 }

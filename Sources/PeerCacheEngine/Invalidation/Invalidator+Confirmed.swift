@@ -50,7 +50,11 @@ extension Invalidator {
         try await derivedValues.confirmRemovalOfDerivedValues(of: change)
         // This check comes last, so that this peer drops its own values in any case.
         if let unreached = cluster.unreachedAddresses.first {
-            throw cache.unconfirmedError(because: "discovery lists \(unreached.address), which this peer cannot reach", in: cluster)
+            throw cache.unconfirmedError(
+                because: "discovery lists \(unreached.address), which this peer cannot reach",
+                remedy: "Check the peer port, or remove a retired address from `discovery`.",
+                in: cluster
+            )
         }
     }
 
