@@ -55,7 +55,7 @@ import Testing
             try await waitUntilFlushed(peers)
             store.setMode(.fails)
             try await expectError(.indeterminate) { try await carts.set(1, "unsent") }
-            await peers[0].stop()
+            peers[0].engine.replicator.beginHandoff()
             let loss = peers[0].engine.replicator.countUnreplicatedValues(ignoring: [])
             #expect(loss.total == 1)
             #expect(loss.cacheOnly == 1)

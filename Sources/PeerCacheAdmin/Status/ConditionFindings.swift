@@ -7,7 +7,8 @@ extension ClusterStatus {
     }
 
     var conditionFindings: [Finding] {
-        [peersInDoubt, peerShortage, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers].compactMap { $0 }
+        let findings = [peersInDoubt, peerShortage, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers]
+        return findings.compactMap { $0 }
     }
 
     var hasLapsedLease: Bool { !reports(of: .lapsedLease).isEmpty }

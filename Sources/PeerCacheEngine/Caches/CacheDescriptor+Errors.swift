@@ -56,7 +56,7 @@ extension CacheDescriptor {
     func missingFromTierError(at stamp: Stamp) -> EngineError {
         EngineError(
             .indeterminate,
-            "Cache \"\(name)\": the change may not survive a restart, because the tier has not confirmed it",
+            "Cache \"\(name)\": the change may not survive a restart, because the tier is unavailable or has not received it",
             underlying: QueuedTierWrite(stamp: stamp)
         )
     }

@@ -47,5 +47,5 @@ package enum ReadThrough: Sendable {
 struct QueuedTierWrite: Error, CustomStringConvertible {
     let stamp: Stamp
 
-    var description: String { "retry when the tier is available" }
+    var description: String { "the change is queued" }
 }
