@@ -55,7 +55,7 @@ extension Replicator {
 
     private func isInTier(_ value: LocalValue) -> Bool {
         // Tagged values bypass the tier.
-        guard let tier = caches[value.key.cache]?.owner.backingStore, value.info.tagCount == 0 else { return false }
+        guard let tier = caches.byIndex[value.key.cache]?.owner.backingStore, value.info.tagCount == 0 else { return false }
         return !tier.hasPendingChange(of: value.key) && !tier.mayHaveDroppedValue(hash: value.hash, writtenAt: value.info.stamp)
     }
 
