@@ -114,4 +114,33 @@ import Testing
             #expect(ClusterClock.monotonicNow - changedAt < .milliseconds(100))
         }
     }
+
+    /// Once the minority has declared a member dead, its two peers become voters of slots that they cannot take over.
+    @Test func cutOffPeerDoesNotWaitForVotersThatAbstain() async throws {
+        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(60) }) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .strict) }
+            try await cluster.settle()
+            let caller = cluster.peers[0].cluster
+            for member in cluster.members.suffix(3) {
+                await member.pause()
+            }
+            try await eventually("the minority has declared a member dead", seconds: 40) {
+                caller.health.isCutOff && caller.routing.reachableMembers.count < 4
+            }
+
+            var failureCount = 0
+            for key in 0..<100 {
+                let start = ClusterClock.monotonicNow
+                do {
+                    try await caches[0].set(key, key)
+                } catch {
+                    failureCount += 1
+                }
+                _ = try? await caches[0].get(key)
+                let elapsed = ClusterClock.monotonicNow - start
+                try #require(elapsed < .seconds(1))
+            }
+            #expect(failureCount > 0)
+        }
+    }
 }
