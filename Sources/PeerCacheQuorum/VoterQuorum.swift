@@ -36,8 +36,8 @@ struct VoterQuorum: Sendable {
         voters.count < sizes.votersMin && routing.view?.member(cluster.me)?.record.withholdsWeight == true
     }
 
-    /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first, or if
-    /// the policy gives up on so many voters that no quorum is left.
+    /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first, if this
+    /// peer is cut off, or if the policy gives up on so many voters that no quorum is left.
     private func withQuorumRetries<Result>(
         on hash: UInt64,
         deadline: MonotonicTime,
@@ -56,9 +56,10 @@ struct VoterQuorum: Sendable {
                 return result
             }
             guard ClusterClock.monotonicNow < deadline else { return nil }
+            // Voters in a minority may answer, but they abstain on the slots that they cannot take over without the majority.
+            guard !cluster.health.isCutOff else { return nil }
             let answeringCount = voters.count { cluster.health[$0].isAnswering }
-            let mayGiveUp = cluster.health.effective(policy).hasFallback
-            if mayGiveUp, answeringCount < sizes.votersMin, !expectsMoreVoters(than: voters, routing) {
+            if policy.hasFallback, answeringCount < sizes.votersMin, !expectsMoreVoters(than: voters, routing) {
                 return nil
             }
             // Back off to give the peers time to agree on the voters.
