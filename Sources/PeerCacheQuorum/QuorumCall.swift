@@ -446,11 +446,11 @@ final class QuorumCall: Sendable {
                 state.work = .read(read)
             case .write(var write, let content):
                 // A voter may drop a write instead of storing it. A dropped value does not count towards the quorum. A dropped removal does
-                // count, because it still takes effect.
+                // count, because it still takes effect. So does an expired value, whose only effect is to remove the previous one.
                 switch status {
                 case .ok, .superseded:
                     write.acked(voter)
-                case .discarded where content.isRemoval:
+                case .discarded where content.isRemoval || hasExpired(content, stamp):
                     write.acked(voter)
                 case .discarded:
                     write.recordUnstorable(voter)
@@ -461,5 +461,11 @@ final class QuorumCall: Sendable {
             }
         }
         advance()
+    }
+
+    /// Whether a written value has already expired. This peer has merged the clock of the voter that dropped the value, so the two agree.
+    private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
+        guard case .value(_, let ttl?, let isFill, _) = content, !isFill else { return false }
+        return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick()) == nil
     }
 }

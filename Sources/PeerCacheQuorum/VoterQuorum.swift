@@ -153,7 +153,7 @@ struct VoterQuorum: Sendable {
             case .dropped:
                 throw EngineError(
                     .indeterminate,
-                    "Cache \"\(cache.name)\": fewer than \(sizes.ackedBy) voters stored the value (memory is full, the value expired, or "
+                    "Cache \"\(cache.name)\": fewer than \(sizes.ackedBy) voters stored the value (memory is full, or "
                         + "the cache is not registered there). Reads may return the new value, the previous one, or a miss."
                 )
             case .noQuorum(let stamp):
