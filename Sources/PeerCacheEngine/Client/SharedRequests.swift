@@ -107,7 +107,6 @@ package final class SharedRequests: Sendable {
     }
 
     /// Sends a request, and repeats it if it has given up on a stalled owner that is only waiting for this process's own load.
-    @inline(__always)
     private func call(_ owner: PeerID, _ message: Message, intent: ReadIntent, waiting policy: WaitPolicy) async -> Response {
         var deadline = MonotonicTime.distantFuture
         var wasLoadingHere = false
