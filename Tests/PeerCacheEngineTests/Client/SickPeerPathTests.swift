@@ -151,4 +151,44 @@ import Testing
             #expect(elapsed < Self.waitMax)
         }
     }
+
+    /// An observer is not a member, so only its connection shows that it is sick.
+    @Test func leaseOfPausedObserverIsPassedOn() async throws {
+        try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
+            // No load has finished yet, so the owner would grant a second lease only after half of this timeout.
+            let options = CacheOptions(loadTimeout: .seconds(60))
+            let ownerCache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: options)
+            let configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) { $0.role = .observer }
+            let observer = try CachePeer(configuration: configuration)
+            let run = Task { try await observer.run() }
+            defer { run.cancel() }
+            let observerCache = observer.cache("c", key: Int.self, value: String.self, options: options)
+            try await PeerCacheTestSupport.eventually("the observer is ready") { observer.readiness.isReady }
+            try await cluster.settle()
+
+            let isLoading = Lock(false)
+            let holder = Task {
+                try await observerCache.getOrLoad(1) { () async throws -> String? in
+                    isLoading.withLock { $0 = true }
+                    try await ClusterClock.sleep(for: .seconds(50))
+                    return "observer"
+                }
+            }
+            defer { holder.cancel() }
+            try await PeerCacheTestSupport.eventually("the observer is loading") { isLoading.withLock { $0 } }
+            let start = ClusterClock.monotonicNow
+            async let read = ownerCache.getOrLoad(1) { () -> String? in "owner" }
+            let healthyTime = TimeSpan.seconds(1)
+            try await ClusterClock.sleep(for: healthyTime.duration)
+            #expect(ownerCache.peek(1) == nil, "a healthy observer keeps its lease")
+
+            let loop = try #require(observer.eventLoopGroup as? any SimulatedEventLoop)
+            loop.setPaused(true)
+            defer { loop.setPaused(false) }
+            let value = try await read
+            let elapsed = ClusterClock.monotonicNow - start
+            #expect(value == "owner")
+            #expect(elapsed < healthyTime + Self.waitMax)
+        }
+    }
 }
