@@ -36,6 +36,13 @@ package struct Stamp: Hashable, Comparable, Sendable {
         return Stamp(clock: clock.predecessor, origin: .max)
     }
 
+    /// The stamp of the tombstone that a journal replay of this write leaves. It lies between this write and the key's earlier ones,
+    /// because each write advances the clock. It has no origin, so that a merge can tell it from a caller's removal.
+    package var replay: Stamp { min(Stamp(clock: clock, origin: 0), predecessor) }
+
+    /// Whether a tombstone with this stamp only stands in for a write. See ``replay``.
+    package var isReplay: Bool { origin == 0 }
+
     /// The time at which the stamp was created.
     @inlinable package var time: WallTime { clock.time }
 

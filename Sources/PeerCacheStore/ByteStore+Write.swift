@@ -56,11 +56,11 @@ extension ByteStore {
         }
     }
 
-    /// Writes a tombstone, and records it in the history unless a newer value remains.
+    /// Writes a tombstone, and records it in the history unless it is a replay or a newer value remains.
     private func writeRemoval(_ request: WriteRequest, stamp: Stamp?, makeStamp: (Stamp) -> Stamp?) -> (result: WriteResult, stamp: Stamp) {
         let written = write(request, stamp: stamp, makeStamp: makeStamp)
-        if written.result == .stored || written.result == .discarded {
-            let removedAt: Stamp = stamp ?? written.stamp
+        let removedAt: Stamp = stamp ?? written.stamp
+        if written.result == .stored || written.result == .discarded, !removedAt.isReplay {
             removalHistory.record(request.id, request.key, removedAt: removedAt.clock)
         }
         return written

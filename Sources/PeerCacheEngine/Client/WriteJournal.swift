@@ -90,7 +90,7 @@ package final class WriteJournal: Sendable {
             }
             // Queue the replays under the lock, so that `unreplicatedKeys` cannot miss them.
             for entry in replayed {
-                pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.stamp))
+                pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.stamp.replay.successor))
             }
         }
     }

@@ -153,7 +153,8 @@ extension ByteStore {
             if selection.isSkipped(id.cache) || name(id.cache).isEmpty {
                 batch.skipEntry()
             } else if info.stamp.clock >= selection.since {
-                let lastRemoval = info.isTombstone ? ClockReading.zero : removalHistory.lastRemoval(of: id, key)
+                let isLastRemoval = info.isTombstone && !info.stamp.isReplay
+                let lastRemoval = isLastRemoval ? ClockReading.zero : removalHistory.lastRemoval(of: id, key)
                 batch.add(cache: id.cache, key: key, content: value, info: info, lastRemoval: lastRemoval) { name(id.cache) }
             }
         }

@@ -60,9 +60,15 @@ extension ByteStore {
     /// Returns the diverged side's last removal, if the established side has a value that would survive it, and no record of it.
     private static func removal(in diverged: KeyState, missingFrom established: KeyState) -> ClockReading? {
         let winsByStamp = diverged.isRemoval && diverged.stamp > established.stamp
-        let wasSeenByWriter = diverged.stamp.origin == established.stamp.origin && diverged.stamp <= established.stamp
-        guard !established.isRemoval, !winsByStamp, !wasSeenByWriter else { return nil }
-        let removedAt = diverged.isRemoval ? diverged.stamp.clock : diverged.lastRemoval
+        guard !established.isRemoval, !winsByStamp else { return nil }
+
+        var removedAt = diverged.lastRemoval
+        if diverged.isRemoval, !diverged.stamp.isReplay {
+            // The writer has seen its own removals. A 0.5.0 peer replays a write with the preceding stamp.
+            let writer = established.stamp.origin
+            guard diverged.stamp.origin != writer, diverged.stamp.successor.origin != writer else { return nil }
+            removedAt = diverged.stamp.clock
+        }
         return removedAt > established.lastRemoval ? removedAt : nil
     }
 
@@ -117,7 +123,7 @@ extension ByteStore {
     /// Returns the keys that were removed at or after `since`, in O(entries in the store).
     package func removedKeys(since: ClockReading, now: Tick) -> [OwnedKey] {
         func wasRemoved(_ entry: LocalEntry) -> Bool {
-            if entry.isRemoval {
+            if entry.isRemoval, !entry.stamp.isReplay {
                 return entry.stamp.clock >= since
             }
             let removedAt: ClockReading = entry.key.bytes.withUnsafeBytes { removalHistory.lastRemoval(of: entry.id, $0) }

@@ -330,6 +330,49 @@ import Testing
         #expect(entry?.stamp == divergedStamp(5))
     }
 
+    /// The diverged peer is a replica again as soon as it is a member, so it receives writes and replays before the merge.
+    @Test(arguments: [false, true], Arrival.allCases)
+    func arrivalBeforeTheMergeRemovesNothing(establishedIsLocal: Bool, arrival: Arrival) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            established.apply(key, Self.lateWrite)
+            deliver(arrival, to: diverged)
+        }
+        #expect(entry?.stamp == Self.lateWrite)
+    }
+
+    @Test(arguments: [false, true], [Arrival.replay, .write, .replayAndWrite])
+    func arrivalBeforeTheMergeHidesNoRemoval(establishedIsLocal: Bool, arrival: Arrival) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            diverged.applyTombstone(key, divergedStamp(20))
+            established.apply(key, Self.lateWrite)
+            deliver(arrival, to: diverged)
+        }
+        #expect(entry?.isTombstone == true)
+    }
+
+    enum Arrival: CaseIterable {
+        case replay
+        case replayByPreviousRelease
+        case write
+        case replayAndWrite
+    }
+
+    private static let lateWrite = StoreFixture.stamp(30, origin: 1000)
+
+    private func deliver(_ arrival: Arrival, to replica: StoreFixture) {
+        switch arrival {
+        case .replay:
+            replica.applyTombstone(key, Self.lateWrite.replay)
+        case .replayByPreviousRelease:
+            replica.applyTombstone(key, Self.lateWrite.predecessor)
+        case .write:
+            replica.apply(key, Self.lateWrite)
+        case .replayAndWrite:
+            deliver(.replay, to: replica)
+            deliver(.write, to: replica)
+        }
+    }
+
     @Test(arguments: [false, true], [5, 30]) func removalWinsAlthoughItsSideWroteAgain(establishedIsLocal: Bool, written: Int) throws {
         let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
             established.apply(key, stamp(written))
