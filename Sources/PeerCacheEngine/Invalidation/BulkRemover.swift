@@ -17,29 +17,18 @@ package final class BulkRemover: Sendable {
     /// A cache that is registered later has missed the earlier removals of its own group too.
     private let wasRegisteredBeforeJoin: Bool
 
-    init(
-        cluster: Cluster,
-        lease: LeaseKeeper,
-        cache: CacheDescriptor,
-        caches: CacheRegistry,
-        store: ByteStore,
-        near: NearStore,
-        coherence: NearCoherence,
-        pendingRemovals: PendingRemovals,
-        tagForwarder: TagRemovalForwarder,
-        backingStore: (any BackingStore)?
-    ) {
-        self.cluster = cluster
-        self.lease = lease
+    init(cache: CacheDescriptor, services: PeerServices, backingStore: (any BackingStore)?) {
         self.cache = cache
-        self.caches = caches
-        self.store = store
-        self.near = near
-        self.coherence = coherence
-        self.pendingRemovals = pendingRemovals
-        self.tagForwarder = tagForwarder
+        cluster = services.cluster
+        lease = services.replicator.lease
+        caches = services.replicator.caches
+        store = services.store
+        near = services.coherence.near
+        coherence = services.coherence
+        pendingRemovals = services.pendingRemovals
+        tagForwarder = services.tagForwarder
         self.backingStore = backingStore
-        wasRegisteredBeforeJoin = !cluster.lifecycle.hasJoined
+        wasRegisteredBeforeJoin = !services.cluster.lifecycle.hasJoined
     }
 
     /// Removes tags on this peer, and leaves their removal on the other members to ``PendingRemovals``.

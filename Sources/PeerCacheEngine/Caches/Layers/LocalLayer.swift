@@ -65,18 +65,7 @@ struct LocalLayer {
             inputs: inputs
         )
 
-        bulkRemover = BulkRemover(
-            cluster: cluster,
-            lease: services.replicator.lease,
-            cache: descriptor,
-            caches: services.replicator.caches,
-            store: services.store,
-            near: services.coherence.near,
-            coherence: services.coherence,
-            pendingRemovals: services.pendingRemovals,
-            tagForwarder: services.tagForwarder,
-            backingStore: definition.backingStore
-        )
+        bulkRemover = BulkRemover(cache: descriptor, services: services, backingStore: definition.backingStore)
 
         derivedValues = DerivedValueRemover(
             cluster: cluster,
