@@ -53,13 +53,17 @@ DEPLOYMENTS = {
     **family("fly-rolling", [1, 2], FLY, "each machine restarts and is watched for 10 s", partial(stop_then_start, pause_seconds=9)),
     **family("fly-rolling", [4], FLY, "as fly-rolling-2, with 2 at a time", partial(stop_then_start, at_once=2, pause_seconds=9)),
     **family("fly-bluegreen", [2], FLY, "all new and old machines overlap for 20 s", partial(start_then_stop, overlap_seconds=20)),
-    **family("compose", [1, 3], DOCKER, "`docker compose up` stops all, and then starts all", partial(stop_then_start, at_once=3)),
-    **family("systemd", [1, 2], SYSTEMD, "`systemctl restart` on one host after the other", stop_then_start),
-    **family("kamal", [1, 2], DOCKER, "the old containers stop once the new ones are healthy", start_then_stop),
-    "render-1": Deployment(
-        1, RENDER, "the old instance stops 60 s after losing its traffic", partial(start_then_stop, overlap_seconds=60, shares_traffic=False)
+    **family("compose", [1, 2, 3], DOCKER, "`docker compose up` stops all, and then starts all", partial(stop_then_start, at_once=3)),
+    **family("systemd", [1, 2, 3], SYSTEMD, "`systemctl restart` on one host after the other", stop_then_start),
+    **family("kamal", [1, 2, 3], DOCKER, "the old containers stop once the new ones are healthy", start_then_stop),
+    **family(
+        "render",
+        [1, 2, 3],
+        RENDER,
+        "the old instances stop 60 s after losing their traffic",
+        partial(start_then_stop, overlap_seconds=60, shares_traffic=False),
     ),
-    **family("railway", [1, 2], RAILWAY, "the old instances stop without grace once the new ones are healthy", start_then_stop),
+    **family("railway", [1, 2, 3], RAILWAY, "the old instances stop without grace once the new ones are healthy", start_then_stop),
     **family("kill-in-pod", [2], IN_POD, "a process is killed and restarts at its address", partial(lose_one, rank=0)),
     **family("kill-task-low", [2], ECS, "the lower ID is killed, and is replaced elsewhere after 15 s", partial(lose_one, rank=0)),
     **family("kill-task-high", [2], ECS, "the higher ID is killed, and is replaced elsewhere after 15 s", partial(lose_one, rank=1)),
