@@ -118,6 +118,31 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func onlyJournalReplaysCrossRegions() async throws {
+        try await withRegions(CacheOptions(sourceLag: .zero)) { regions in
+            regions.rows.write("cached", to: 0..<2)
+            try await regions.expect(regions.eu, 0..<2, "cached")
+            try await regions.expect(regions.us, 0..<2, "cached")
+            regions.rows.write("reloaded", to: 0..<2)
+
+            let merged: Int = 0
+            let journaled: Int = 1
+            for peer in regions.us.peers {
+                let cache = regions.cache(peer).untyped
+                for number in [merged, journaled] {
+                    let key = cache.descriptor.key(number.keyBytes)
+                    guard cache.cluster.routing.isOwned(key.hash) else { continue }
+                    let known = cache.entries.knownStamp(key)
+                    let stamp = number == merged ? known.successor.successor : cache.cluster.makeStamp(above: known).replay
+                    _ = try await cache.primaryBackup.write(.tombstone(), to: key, olderThan: stamp.successor)
+                }
+            }
+            try await regions.expect(regions.us, 0..<2, "reloaded")
+            try await regions.expect(regions.eu, 1..<2, "reloaded")
+            try await regions.expect(regions.eu, 0..<1, "cached")
+        }
+    }
+
     @Test func changeRemovesDerivedValuesInTheOtherRegion() async throws {
         try await withRegions(CacheOptions(sourceLag: .zero)) { regions in
             let writer = regions.caches(regions.eu)[0]

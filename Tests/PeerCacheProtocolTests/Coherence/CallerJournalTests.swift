@@ -12,6 +12,17 @@ import PeerCacheTestTraits
         .init(cache: CacheIndex(1), key: [key], stamp: Stamp(clock: ClockReading(rawValue: clock), origin: 1))
     }
 
+    @Test(arguments: [false, true]) func onlyReplayOfRemovalCountsAsRemoval(isRemoval: Bool) {
+        let stamp = Stamp(clock: ClockReading(rawValue: 5), origin: 1000)
+        let written = CallerJournal.Entry(cache: CacheIndex(1), key: [1], stamp: stamp, isRemoval: isRemoval)
+        let tombstone = written.replayLimit.predecessor
+        #expect(tombstone < stamp)
+        #expect(tombstone.isReplay != isRemoval)
+
+        let replayed = CallerJournal.Entry(cache: CacheIndex(1), key: [1], stamp: tombstone, isRemoval: true)
+        #expect(replayed.replayLimit.predecessor.isReplay != isRemoval)
+    }
+
     @Test func entriesStayUntilReplicatedOrTakenForReplay() {
         var journal = CallerJournal()
         for clock in 1...5 as ClosedRange<UInt64> {

@@ -350,11 +350,39 @@ import Testing
         #expect(entry?.isTombstone == true)
     }
 
+    @Test func valueSurvivesItsWritersRemovalIfTheBaseHasNoHistory() throws {
+        let entry = try mergeGroups(establishedIsLocal: false) { established, diverged in
+            established.apply(key, stamp(30))
+            diverged.applyTombstone(key, stamp(20))
+            diverged.apply(key, stamp(30))
+        }
+        #expect(entry?.stamp == stamp(30))
+    }
+
+    @Test(arguments: [false, true]) func laterRemovalByTheValuesWriterWins(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
+            established.apply(key, divergedStamp(5))
+            diverged.applyTombstone(key, divergedStamp(20))
+            diverged.apply(key, divergedStamp(25))
+        }
+        #expect(entry?.isTombstone == true)
+    }
+
+    @Test func removalThatMetAReplayIsNotAppliedAgain() throws {
+        _ = try mergeGroups(establishedIsLocal: true) { established, diverged in
+            diverged.applyTombstone(key, divergedStamp(20))
+            established.applyTombstone(key, Self.lateWrite.replay)
+        }
+        let entry = try mergeGroups(establishedIsLocal: true) { established, _ in established.apply(key, stamp(40)) }
+        #expect(entry?.stamp == stamp(40))
+    }
+
     enum Arrival: CaseIterable {
         case replay
         case replayByPreviousRelease
         case write
         case replayAndWrite
+        case replayByPreviousReleaseAndWrite
     }
 
     private static let lateWrite = StoreFixture.stamp(30, origin: 1000)
@@ -367,6 +395,9 @@ import Testing
             replica.applyTombstone(key, Self.lateWrite.predecessor)
         case .write:
             replica.apply(key, Self.lateWrite)
+        case .replayByPreviousReleaseAndWrite:
+            deliver(.replayByPreviousRelease, to: replica)
+            deliver(.write, to: replica)
         case .replayAndWrite:
             deliver(.replay, to: replica)
             deliver(.write, to: replica)
