@@ -93,7 +93,9 @@ package struct RegionServer: Plugin {
 
     /// Acknowledges an invalidation that leaves the local value in place. The replicas may still have an older value.
     private func keep(_ key: HashedKey, of cache: UntypedCache, at stamp: Stamp, reply: Reply, wasWritten: Bool) async {
-        guard await cache.owner.removeAtReplicas(key, through: stamp.predecessor) else {
+        // A reloadable cache keeps no removal history, and its value can share the clock of an older one (see `Amendment`).
+        let limit: Stamp = cache.sourceLoader.isReloadable ? stamp.predecessor : stamp.replay
+        guard await cache.owner.removeAtReplicas(key, through: limit) else {
             reply.send(.timedOut())
             return
         }

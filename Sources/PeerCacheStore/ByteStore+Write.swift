@@ -61,7 +61,7 @@ extension ByteStore {
         let written = write(request, stamp: stamp, makeStamp: makeStamp)
         let removedAt: Stamp = stamp ?? written.stamp
         if written.result == .stored || written.result == .discarded, !removedAt.isReplay {
-            removalHistory.record(request.id, request.key, removedAt: removedAt.clock)
+            removalHistory.record(request.id, request.key, removedAt: removedAt)
         }
         return written
     }

@@ -23,16 +23,16 @@ package final class RemovalHistory: Sendable {
     }
 
     private struct State {
-        var current: [Key: ClockReading] = [:]
-        var older: [Key: ClockReading] = [:]
+        var current: [Key: Stamp] = [:]
+        var older: [Key: Stamp] = [:]
         var ignoredCaches: Set<CacheIndex> = []  // Used only for lookups.
 
-        subscript(key: Key) -> ClockReading {
+        subscript(key: Key) -> Stamp {
             current[key] ?? older[key] ?? .zero
         }
     }
 
-    /// With one key per generation for this many bytes of the store's limit, the history adds less than 1 % to the store's memory.
+    /// With one key per generation for this many bytes of the store's limit, the history adds up to about 1 % to the store's memory.
     private static let storeBytesPerKey = 16 << 10
     private static let keysPerGenerationMax = 16_384
 
@@ -45,19 +45,24 @@ package final class RemovalHistory: Sendable {
 
     /// Returns zero if no removal of the key is known.
     package func lastRemoval(of id: KeyID, _ bytes: UnsafeRawBufferPointer) -> ClockReading {
-        state.withLock { state -> ClockReading in
+        lastRemovalStamp(of: id, bytes).clock
+    }
+
+    /// The stamp has no origin if the record came from another peer's history, because transfers carry only the clock.
+    package func lastRemovalStamp(of id: KeyID, _ bytes: UnsafeRawBufferPointer) -> Stamp {
+        state.withLock { state -> Stamp in
             guard !state.current.isEmpty || !state.older.isEmpty else { return .zero }
             return state[Key(id, bytes)]
         }
     }
 
-    package func record(_ id: KeyID, _ bytes: UnsafeRawBufferPointer, removedAt clock: ClockReading) {
-        guard clock > .zero else { return }
+    package func record(_ id: KeyID, _ bytes: UnsafeRawBufferPointer, removedAt stamp: Stamp) {
+        guard stamp.clock > .zero else { return }
         state.withLock { state in
             guard !state.ignoredCaches.contains(id.cache) else { return }
             let key = Key(id, bytes)
-            guard clock > state[key] else { return }
-            state.current[key] = clock
+            guard stamp > state[key] else { return }
+            state.current[key] = stamp
             guard state.current.count >= keysPerGeneration else { return }
             swap(&state.older, &state.current)
             state.current.removeAll(keepingCapacity: true)

@@ -111,9 +111,9 @@ extension LockedKeys {
         let message = cache.descriptor.message(request, key: key.bytes, content: content)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
         case .written(let stamp, _):
-            cache.primaryBackup.acknowledged(key, stamp, by: owner)
+            cache.primaryBackup.acknowledged(key, stamp, isRemoval: content.isRemoval, by: owner)
         case .writtenWithoutTier(let stamp):
-            try cache.primaryBackup.acknowledgedWithoutTier(key, stamp, by: owner)
+            try cache.primaryBackup.acknowledgedWithoutTier(key, stamp, isRemoval: content.isRemoval, by: owner)
         case .superseded(let stamp):
             cache.nearCache.dropNear(key, below: stamp)
         case .timedOut:

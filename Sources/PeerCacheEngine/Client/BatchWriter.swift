@@ -238,7 +238,7 @@ package final class BatchWriter: Sendable {
 
         // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
         if !stored.others.isEmpty {
-            writes.journal.record(pair.key, of: cache, stored.stamp, at: cluster.me)
+            writes.journal.record(pair.key, of: cache, stored.stamp, isRemoval: stored.isRemoval, at: cluster.me)
         }
         for replica in stored.others where !replicas.contains(replica) {
             replicas.append(replica)
@@ -297,7 +297,7 @@ package final class BatchWriter: Sendable {
                 let key = write.pairs[index].key
                 // The response contains only the stamp of the batch's first write. That stamp works for this key too, because it is newer
                 // than the key's old entry and no newer than the key's new entry.
-                primaryBackup.acknowledged(key, firstStamp, by: owner)
+                primaryBackup.acknowledged(key, firstStamp, isRemoval: write.isRemoval, by: owner)
                 nearCache.dropNear(key, below: nil)
                 pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
                 statistics.counters.add(write.isRemoval ? .removes : .sets)

@@ -115,9 +115,9 @@ extension PrimaryBackupCache {
         let write = cache.message(request, key: key.bytes, content: content)
         switch await cluster.call(owner, write, timeout: RequestTimeout(deadline), waiting: policy) {
         case .written(let stamp, _):
-            acknowledged(key, stamp, by: owner)
+            acknowledged(key, stamp, isRemoval: content.isRemoval, by: owner)
         case .writtenWithoutTier(let stamp):
-            try acknowledgedWithoutTier(key, stamp, by: owner)
+            try acknowledgedWithoutTier(key, stamp, isRemoval: content.isRemoval, by: owner)
         case .superseded(let stamp):
             nearCache.dropNear(key, below: stamp)
         case .rejected(.conflict), .rejected(.tooLate):

@@ -104,12 +104,12 @@ extension PrimaryBackupCache {
         switch response {
         case .written(let stamp, let nearNumber):
             if written == nil {
-                acknowledged(key, stamp, by: owner)
+                acknowledged(key, stamp, isRemoval: content.isRemoval, by: owner)
             }
             let isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
             return .done(WriteReceipt(stamp: stamp, isCacheable: isCacheable))
         case .writtenWithoutTier(let stamp):
-            try acknowledgedWithoutTier(key, stamp, by: owner)
+            try acknowledgedWithoutTier(key, stamp, isRemoval: content.isRemoval, by: owner)
             return .done(WriteReceipt(stamp: stamp, isCacheable: false))
         case .superseded(let stamp):
             nearCache.dropNear(key, below: stamp)
@@ -127,17 +127,17 @@ extension PrimaryBackupCache {
     }
 
     /// Invalidates the near-cache entry after a remote owner has acknowledged a write, and journals the write if necessary.
-    package func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
+    package func acknowledged(_ key: HashedKey, _ stamp: Stamp, isRemoval: Bool, by owner: PeerID) {
         nearCache.dropNear(key, below: stamp)
         fallbackLoader.noteWrite(of: key, at: stamp)
         if CallerJournal.isNeeded(ackedBy: cache.ackedBy, copies: cache.copies) {
-            writes.journal.record(key, of: cache, stamp, at: owner)
+            writes.journal.record(key, of: cache, stamp, isRemoval: isRemoval, at: owner)
         }
     }
 
     /// Handles a write that the owner has applied, but that its tier lacks. This throws unless the value can be loaded again.
-    package func acknowledgedWithoutTier(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) throws {
-        acknowledged(key, stamp, by: owner)
+    package func acknowledgedWithoutTier(_ key: HashedKey, _ stamp: Stamp, isRemoval: Bool, by owner: PeerID) throws {
+        acknowledged(key, stamp, isRemoval: isRemoval, by: owner)
         guard cache.hasLoader else { throw cache.missingFromTierError(at: stamp) }
     }
 

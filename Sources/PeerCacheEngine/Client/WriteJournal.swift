@@ -52,11 +52,11 @@ package final class WriteJournal: Sendable {
         state.withLock { $0.journal.keys + pendingRemovals.pendingKeys }
     }
 
-    package func record(_ key: HashedKey, of cache: CacheDescriptor, _ stamp: Stamp, at owner: PeerID) {
-        let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
+    package func record(_ key: HashedKey, of cache: CacheDescriptor, _ stamp: Stamp, isRemoval: Bool = false, at owner: PeerID) {
+        let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp, isRemoval: isRemoval)
         let isRecorded = state.withLock { $0.journal.record(entry, at: owner) }
         guard !isRecorded else { return }
-        pendingRemovals.recordJournalOverflow(of: OwnedKey(key, of: cache), at: stamp)
+        pendingRemovals.recordJournalOverflow(of: OwnedKey(key, of: cache), replayLimit: entry.replayLimit)
     }
 
     /// Empties the journal after the clock has moved backwards. The recorded writes need no replay, because they never reached other peers.
@@ -90,7 +90,7 @@ package final class WriteJournal: Sendable {
             }
             // Queue the replays under the lock, so that `unreplicatedKeys` cannot miss them.
             for entry in replayed {
-                pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.stamp.replay.successor))
+                pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.replayLimit))
             }
         }
     }

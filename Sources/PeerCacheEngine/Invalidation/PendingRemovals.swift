@@ -152,7 +152,7 @@ package final class PendingRemovals: Sendable {
     }
 
     /// Records that an acknowledged write did not fit in the journal.
-    func recordJournalOverflow(of key: OwnedKey, at stamp: Stamp) {
+    func recordJournalOverflow(of key: OwnedKey, replayLimit: Stamp) {
         cluster.counters.add(.journalOverflows)
         let endsInvalidation = state.withLock { state -> Bool in
             state.lastOverflowNumber = lastSequenceNumber.add(1, ordering: .relaxed).newValue
@@ -160,7 +160,7 @@ package final class PendingRemovals: Sendable {
         }
         // A crash of the owner could still bring the invalidated value back, so a replay takes over from the pending invalidation.
         if endsInvalidation {
-            enqueue(.older(key, than: stamp))
+            enqueue(.older(key, than: replayLimit))
         }
     }
 

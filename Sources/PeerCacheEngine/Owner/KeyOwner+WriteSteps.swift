@@ -44,7 +44,7 @@ extension KeyOwner {
                 writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
             }
             if write.isCallerLocal {
-                writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
+                writes.journal.record(key, of: cache, stored.stamp, isRemoval: write.content.isRemoval, at: cluster.me)
             }
         }
         stored.isReplicated = isConfirmed && !stored.others.isEmpty
@@ -86,6 +86,16 @@ extension KeyOwner {
         return updateQueue.blocksWrite(of: key.bytes, updateLock: nil) ? .lockedKey : nil
     }
 
+    private func interestedObservers(of write: Write, to key: HashedKey) -> [any WriteObserver] {
+        var observed = write
+        // A merge's replay shares the clock of the entry that it overrules, whereas a lost write has advanced the clock. The merged removal
+        // may stand for another region's overwrite, so sending it back would remove that region's current value.
+        if let limit = write.olderThan, limit.clock == entries.knownStamp(key).clock {
+            observed.staysInRegion = true
+        }
+        return observers.filter { $0.observes(observed, in: cache) }
+    }
+
     /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
         defer {
@@ -102,7 +112,7 @@ extension KeyOwner {
         }
 
         let takeoverCount = replicator.takeoverCounts[Slot(hash: key.hash)]
-        let observers = observers.filter { $0.observes(write, in: cache) }
+        let observers = interestedObservers(of: write, to: key)
         // The store calls the innermost closure under its lock. A `nil` stamp cancels the write.
         var isBlocked = false
         let (result, stamp) = key.withView { view in

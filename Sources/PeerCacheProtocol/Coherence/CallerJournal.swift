@@ -12,11 +12,22 @@ package struct CallerJournal: Sendable {
         package var cache: CacheIndex
         package var key: [UInt8]
         package var stamp: Stamp
+        package var isRemoval: Bool
 
-        package init(cache: CacheIndex, key: [UInt8], stamp: Stamp) {
+        package init(cache: CacheIndex, key: [UInt8], stamp: Stamp, isRemoval: Bool = false) {
             self.cache = cache
             self.key = key
             self.stamp = stamp
+            self.isRemoval = isRemoval
+        }
+
+        /// The stamp just above the tombstone that a replay leaves. Only a removal keeps an origin, so that a merge still counts it.
+        package var replayLimit: Stamp {
+            // An owner also journals the replays that it performs for itself.
+            if isRemoval, stamp.isReplay {
+                return stamp.successor
+            }
+            return isRemoval ? stamp : stamp.replay.successor
         }
 
         /// The number of bytes that the entry counts against the journal's limit.

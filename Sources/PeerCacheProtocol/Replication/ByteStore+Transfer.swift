@@ -70,7 +70,7 @@ extension ByteStore {
             } else {
                 merge(received, isReloadable: isReloadable, context, &result)
             }
-            adoptRemovalHistory(of: received)
+            adoptRemovalHistory(of: received, context)
         }
         result.finishedSlotCount = end.finishedSlotCount
         result.nextBucket = end.nextBucket
@@ -79,9 +79,16 @@ extension ByteStore {
         return result
     }
 
-    private func adoptRemovalHistory(of bucket: ReceivedBucket) {
+    private func adoptRemovalHistory(of bucket: ReceivedBucket, _ context: BatchContext) {
+        let isFromDivergedSide = !bucket.mode.isReplacement && context.unseenRemovals[Slot(containing: bucket.index)] != nil
         for received in bucket.entries {
-            removalHistory.record(received.id, received.entry.key, removedAt: received.entry.lastRemoval)
+            let entry = received.entry
+            removalHistory.record(received.id, entry.key, removedAt: Stamp(clock: entry.lastRemoval, origin: 0))
+
+            // A removal that lost against a newer tombstone has taken effect too. If a value remains, a later step may still overrule it.
+            guard isFromDivergedSide, received.isRemoval, !entry.stamp.isReplay else { continue }
+            guard let local = entryInfo(received.id, entry.key.bytes), local.kind == .removal else { continue }
+            removalHistory.record(received.id, entry.key, removedAt: entry.stamp)
         }
     }
 

@@ -34,7 +34,8 @@ extension ByteStore {
     private struct KeyState {
         let stamp: Stamp
         let isRemoval: Bool
-        let lastRemoval: ClockReading
+        /// The origin is zero if the remover is unknown.
+        let lastRemoval: Stamp
     }
 
     /// Checks whether the diverged side has removed a key, and the established side has a value that was written without that removal.
@@ -45,9 +46,10 @@ extension ByteStore {
         let entry = received.entry
         guard let since = context.unseenRemovals[id.slot], !isVersioned(id.cache) else { return nil }
         guard let info = entryInfo(id, entry.key.bytes) else { return nil }
-        let lastLocalRemoval = removalHistory.lastRemoval(of: id, entry.key)
+        let lastLocalRemoval = removalHistory.lastRemovalStamp(of: id, entry.key)
+        let lastRemoteRemoval = Stamp(clock: entry.lastRemoval, origin: 0)
         let local = KeyState(stamp: info.stamp, isRemoval: info.kind == .removal, lastRemoval: lastLocalRemoval)
-        let remote = KeyState(stamp: entry.stamp, isRemoval: received.isRemoval, lastRemoval: entry.lastRemoval)
+        let remote = KeyState(stamp: entry.stamp, isRemoval: received.isRemoval, lastRemoval: lastRemoteRemoval)
         let diverged = mode.isReplacement ? local : remote
         let established = mode.isReplacement ? remote : local
         guard let removal = Self.removal(in: diverged, missingFrom: established) else { return nil }
@@ -62,14 +64,18 @@ extension ByteStore {
         let winsByStamp = diverged.isRemoval && diverged.stamp > established.stamp
         guard !established.isRemoval, !winsByStamp else { return nil }
 
-        var removedAt = diverged.lastRemoval
-        if diverged.isRemoval, !diverged.stamp.isReplay {
-            // The writer has seen its own removals. A 0.5.0 peer replays a write with the preceding stamp.
-            let writer = established.stamp.origin
-            guard diverged.stamp.origin != writer, diverged.stamp.successor.origin != writer else { return nil }
-            removedAt = diverged.stamp.clock
-        }
-        return removedAt > established.lastRemoval ? removedAt : nil
+        let isLastRemoval = diverged.isRemoval && !diverged.stamp.isReplay
+        let removedAt: Stamp = isLastRemoval ? diverged.stamp : diverged.lastRemoval
+        // A 0.5.0 peer replays a value with the preceding stamp, which enters the history.
+        let isReplayOfValue = diverged.stamp == established.stamp && removedAt.clock == established.stamp.clock
+        guard !isReplayOfValue, !wasSeen(removedAt, byWriterOf: established.stamp) else { return nil }
+        return removedAt.clock > established.lastRemoval.clock ? removedAt.clock : nil
+    }
+
+    /// A writer has seen its own earlier removals. A replay of such a removal has the preceding stamp.
+    private static func wasSeen(_ removal: Stamp, byWriterOf value: Stamp) -> Bool {
+        guard removal.origin != 0, removal <= value else { return false }
+        return removal.origin == value.origin || removal.successor.origin == value.origin
     }
 
     /// Whether one side's watermark may stand for an invalidation in a versioned cache that the other side has not seen.
