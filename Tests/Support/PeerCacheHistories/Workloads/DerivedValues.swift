@@ -30,6 +30,7 @@ struct DerivedValues: Workload {
             }
         }
         client.makeCallWhileSeparated = { await change(keys.keyToChange(), products, on: instance) }
+        client.readWhileMerging = { await read(keys.keyToRead(), recorder.oneIn(2) ? summaries : pages, on: instance) }
         client.readAll = {
             for key in keys.usedKeys {
                 await read(key, pages, on: instance)

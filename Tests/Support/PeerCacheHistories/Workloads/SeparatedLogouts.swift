@@ -16,7 +16,7 @@ final class SeparatedLogouts: Workload {
     private struct State {
         /// The first acknowledged logout of each key.
         var logouts: [Int: Recorder.CallIndex] = [:]
-        /// The reads that found a session after the last episode.
+        /// The reads that found a session.
         var hits: [Recorder.CallIndex] = []
     }
 
@@ -33,10 +33,14 @@ final class SeparatedLogouts: Workload {
             return peer.cache(name, key: Int.self, value: Int.self, options: .sessions(ttl: .hours(1)))
         }
         var client = Client { [self] in
-            guard isOnEstablishedSide(instance) else { return }
-            await makeCall(caches, removing: Self.removedByEstablishedSide, on: instance)
+            if isOnEstablishedSide(instance) {
+                await makeCall(caches, removing: Self.removedByEstablishedSide, on: instance)
+            } else if isAfterMerge {
+                await readRandomKey(caches, on: instance)
+            }
         }
         client.makeCallWhileSeparated = { [self] in await makeCall(caches, removing: Self.removedByYoungerSide, on: instance) }
+        client.readWhileMerging = { [self] in await readRandomKey(caches, on: instance) }
         client.prepare = { [self] in
             for key in Self.keys {
                 let call = recorder.beginCall(.init("logins.set", .write), key: key, on: instance)
@@ -58,6 +62,11 @@ final class SeparatedLogouts: Workload {
     private func isOnEstablishedSide(_ instance: Instance) -> Bool {
         guard let episode = recorder.history.episodes.last else { return false }
         return episode.kind.separatesVictim && episode.repairedAt == .never && !episode.victims.contains(instance.number)
+    }
+
+    private var isAfterMerge: Bool {
+        guard let episode = recorder.history.episodes.last else { return false }
+        return episode.kind.separatesVictim && episode.repairedAt != .never
     }
 
     private func makeCall(_ caches: [Cache<Int, Int>], removing removedKeys: [Int], on instance: Instance) async {
@@ -90,6 +99,11 @@ final class SeparatedLogouts: Workload {
         await recorder.run(login) { try await cache.set(key, -key) }
     }
 
+    private func readRandomKey(_ caches: [Cache<Int, Int>], on instance: Instance) async {
+        let key = recorder.number(in: Self.keys)
+        await read(key, caches[key], on: instance)
+    }
+
     private func read(_ key: Int, _ cache: Cache<Int, Int>, on instance: Instance) async {
         let call = recorder.beginCall(.init("logins.get", .read), key: key, on: instance)
         let isFound = await recorder.run(call) { try await cache.get(key) == key }
@@ -98,11 +112,20 @@ final class SeparatedLogouts: Workload {
         }
     }
 
+    /// Until the merge has settled, a read can reach an owner that has not heard from the other side (failures.md, "Known limits").
+    private static func binds(_ logout: Call, _ read: Call, in history: History) -> Bool {
+        guard logout.end < read.start else { return false }
+        return !history.faults.contains { fault in
+            fault.kind.separatesVictim && fault.overlaps(logout) && fault.overlaps(read)
+        }
+    }
+
     func violations(in history: History) -> [String] {
         let state = state.withLock { $0 }
         return state.hits.compactMap { hit -> String? in
             let read = history.calls[hit]
             guard let logout = state.logouts[read.key] else { return nil }
+            guard Self.binds(history.calls[logout], read, in: history) else { return nil }
             return "A merge undid a logout: \(history.calls[logout]). The session was read afterwards: \(read)"
         }
     }
