@@ -27,6 +27,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
         var runsAlone: Bool { self == .regions || self == .hotSessions || self == .strictEviction || self == .tier }
 
         var isStrict: Bool { self == .strictValues || self == .strictEviction || self == .strictLoads }
+
+        /// Whether the workload checks that a separated instance's removals survive the merge.
+        var checksMergedRemovals: Bool { self == .sessions || self == .loadedValues || self == .tags || self == .dependencies }
     }
 
     package let seed: UInt64
@@ -38,13 +41,16 @@ package struct Scenario: Sendable, CustomStringConvertible {
     let copies: Int
     let detectsFailuresFast: Bool
     let evictsLeastRecentlyUsed: Bool
-    /// How far the wall clocks of two instances can differ.
+    /// How far the wall clocks of two instances can differ, apart from ``loneClockLead``.
     let clockSkewMax: Duration
     /// The longest time that a client waits between two calls.
     let thinkTimeMax: Duration
 
     /// The tier gets its own share of the seeds, because a longer list of features to shuffle would change every seed's scenario.
     private static let tierSeedInterval: UInt64 = 18
+
+    /// A peer restarts at a merge if its clock is more than ten seconds ahead.
+    private static let restartingClockLead = Duration.seconds(60)
 
     private static let regionEpisodes: [Episode.Kind] = [
         .deploy, .scaling, .kill, .killAfterReset, .machineLoss, .pause, .throttling, .slowNetwork, .congestion, .flakyConnections,
@@ -122,6 +128,12 @@ package struct Scenario: Sendable, CustomStringConvertible {
             return [shuffled[0]]
         }
         return Array(shuffled.filter { !$0.runsAlone }.prefix(count))
+    }
+
+    /// How far ahead the clock of an instance that starts alone is, in addition to its skew.
+    var loneClockLead: Duration {
+        let mustRestart = seed.isMultiple(of: 2) && features.allSatisfy(\.checksMergedRemovals)
+        return mustRestart ? Self.restartingClockLead : .zero
     }
 
     var regions: [String] { features == [.regions] ? ["eu", "us"] : [""] }

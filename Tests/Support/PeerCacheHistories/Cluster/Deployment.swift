@@ -63,7 +63,9 @@ final class Deployment: Sendable {
     @discardableResult
     func startInstance(in region: String, port: Int? = nil, phase: Instance.Phase = .serving) -> Instance {
         let number = all.count
-        let process = SimulatedProcess(on: recorder.runtime, wallClockError: recorder.duration(upTo: scenario.clockSkewMax))
+        let clockSkew = recorder.duration(upTo: scenario.clockSkewMax)
+        let clockLead: Duration = phase == .separated ? scenario.loneClockLead : .zero
+        let process = SimulatedProcess(on: recorder.runtime, wallClockError: clockSkew + clockLead)
         let instance = Instance(
             number: number,
             region: region,
