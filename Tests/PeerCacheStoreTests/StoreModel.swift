@@ -98,6 +98,7 @@ struct StoreModel {
         switch content {
         case .value(let bytes, let byte, let ttl):
             info.valueBytes = bytes
+            info.isLoaded = !isNewStamp  // The tests apply every stamped value as a fill.
             fill = byte
             isDead = isDead || bytes > limit / 8
             if let ttl {

@@ -41,6 +41,23 @@ import Testing
         }
     }
 
+    @Test func minorityReadsChangesFromAfterTheResumption() async throws {
+        try await withPartition { majority, minority, peer in
+            try await waitUntilResumed([peer])
+            for key in 1...2 {
+                try await minority.expect(key, "old")
+                try await majority.remove(key)
+                try await ClusterClock.sleep(for: .seconds(7))
+                try await minority.expect(key, nil)
+            }
+
+            // A background comparison that fails withholds nothing.
+            store.setMode(.fails)
+            try await ClusterClock.sleep(for: .seconds(7))
+            try await minority.expect(3, "old")
+        }
+    }
+
     @Test func minorityFollowsRemoveAll() async throws {
         try await withPartition { majority, minority, peer in
             try await majority.removeAll()

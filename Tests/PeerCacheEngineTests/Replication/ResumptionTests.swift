@@ -100,6 +100,30 @@ import Testing
         }
     }
 
+    /// With one replica, the survivor receives about half of the values through a handoff. Large values are fetched separately.
+    @Test(arguments: [1, 2], [1, 20_000]) func dropTellsLoadedValuesFromWrittenOnes(copies: Int, valueBytes: Int) async throws {
+        try await withPeers(2) { cluster in
+            let peers = cluster.peers
+            let caches = peers.map { $0.cache("notes", key: Int.self, value: String.self, options: CacheOptions(copies: copies)) }
+            try await cluster.settle()
+            let value = String(repeating: "x", count: valueBytes)
+            for key in keys {
+                _ = try await caches[0].getOrLoad(key) { value }
+                if key.isMultiple(of: 2) {
+                    try await caches[0].set(key, value)
+                }
+            }
+            try await cluster.stop(peers[1])
+            try await cluster.settle()
+            try await expect(value, in: [caches[0]])
+
+            peers[0].engine.replicator.reloadableValues.evict()
+            for key in keys {
+                try await caches[0].expect(key, key.isMultiple(of: 2) ? value : nil)
+            }
+        }
+    }
+
     @Test func loadThatOverlapsADropIsNotStored() async throws {
         try await withPeers(1) { cluster in
             let peer = cluster.peers[0]

@@ -39,7 +39,7 @@ import Testing
         TransferBatch: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*, strict_watermarks 6/16*
         Bucket: index 1/6, watermark_clock 2/9, watermark_origin 3/7, entries 4/16*, cache_watermarks 5/16*, unchanged 72/12
         Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, tags 60/15, tagged_value 61/15, \
-        last_removal 62/9
+        last_removal 62/9, loaded 70/12
         Compare: buckets 1/6*, words 2/7*, watermark_clocks 3/9*, watermark_origins 4/7*
         Listing: next 1/6, slots 2/15, keys 3/15
         Seal: copies 1/6, read_from 2/6, acked_by 3/6, slots 4/15, query 5/12, lists 6/16*, since 7/9
