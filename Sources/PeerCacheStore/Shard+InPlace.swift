@@ -27,7 +27,7 @@ extension Shard {
         recordOverwrite(of: entry, by: request)
 
         let state = EntryRef.State(isTombstone: false, isChain: false, expires: expiry != nil, policy: entry.state.bits)
-        let status = EntryRef.Status(cache: entry.cache, state: state, era: entry.era)
+        let status = EntryRef.Status(cache: entry.cache, state: state, era: entry.era, isLoaded: request.isLoaded)
         let chunk = entry.chunk
         seqLock.write {
             fill(singleChunk: chunk, request)

@@ -221,7 +221,7 @@ extension Shard {
             expires: expiry != nil,
             policy: position?.policyBits ?? 0
         )
-        let status = EntryRef.Status(cache: request.id.cache.value, state: state, era: position?.era ?? 0)
+        let status = EntryRef.Status(cache: request.id.cache.value, state: state, era: position?.era ?? 0, isLoaded: request.isLoaded)
         let hash = request.hash
         let chunk = pending.chunk
         seqLock.write {

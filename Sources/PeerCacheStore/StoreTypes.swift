@@ -40,6 +40,8 @@ package struct EntryInfo: Hashable, Sendable {
     package var valueBytes: Int
     package var kind: Kind
     package var tagCount: UInt8 = 0
+    /// Whether the value came from a loader or the tier, so that it can be fetched again.
+    package var isLoaded = false
     /// The entry's ``SourceVersion``, or 0 if it was not requested or the cache is not versioned.
     package var sourceVersion: UInt64 = 0
 
@@ -62,6 +64,8 @@ package enum ReadResult: Hashable, Sendable {
 package enum WriteKind: Hashable, Sendable {
     case explicit
     case fill
+    /// A loaded value from a transfer. It is admitted like an explicit write, because this store has not seen its reads.
+    case transferredFill
 }
 
 /// The outcome of a write or a removal in the store.

@@ -46,7 +46,7 @@ struct WriteRequest {
         return true
     }
 
-    /// Whether a caller wrote or removed the value. This is `false` for the result of a load.
+    /// Whether a caller wrote or removed the value, or a transfer brought it. This is `false` for the result of a load.
     var isExplicit: Bool {
         switch content {
         case .value(_, _, .fill), .absence:
@@ -54,6 +54,12 @@ struct WriteRequest {
         case .value, .tombstone:
             true
         }
+    }
+
+    /// See ``EntryInfo/isLoaded``.
+    var isLoaded: Bool {
+        guard case .value(_, _, let kind) = content else { return false }
+        return kind != .explicit
     }
 
     /// The upper half of the key's hash, which is the only part that the store keeps.

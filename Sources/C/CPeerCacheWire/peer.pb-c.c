@@ -2009,7 +2009,7 @@ const ProtobufCMessageDescriptor peercache__bucket__descriptor =
   (ProtobufCMessageInit) peercache__bucket__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[10] =
+static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[11] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2131,22 +2131,35 @@ static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[10] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    70,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Entry, loaded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const ProtobufCIntRange peercache__entry__number_ranges[2 + 1] =
+static const ProtobufCIntRange peercache__entry__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 7 },
-  { 0, 10 }
+  { 70, 10 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor peercache__entry__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Entry),
-  10,
+  11,
   peercache__entry__field_descriptors,
   NULL, /* CODE_SIZE */
-  2,  peercache__entry__number_ranges,
+  3,  peercache__entry__number_ranges,
   (ProtobufCMessageInit) peercache__entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

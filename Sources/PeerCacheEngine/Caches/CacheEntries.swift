@@ -214,10 +214,13 @@ package final class CacheEntries: Sendable {
     /// Stores a value from another replica under its original stamp. Returns `false` if this peer has or had a newer entry.
     /// - Parameter ttl: The value's TTL, measured from its stamp.
     @discardableResult
-    func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?) -> Bool {
-        let content = Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags)
-        let result = key.withView { key in
-            content.withView { content in applyToStore(content, to: key, stamp: found.stamp) }
+    func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?, kind: WriteKind = .explicit) -> Bool {
+        let result: WriteResult = key.withView { key in
+            found.bytes.withUnsafeReadableBytes { value in
+                found.tags.bytes.withUnsafeBytes { tags in
+                    applyToStore(.value(value, ttl: ttl, kind, tags: tags), to: key, stamp: found.stamp)
+                }
+            }
         }
         return result == .stored
     }

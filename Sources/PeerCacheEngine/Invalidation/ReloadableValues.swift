@@ -1,7 +1,7 @@
 /// Drops this peer's reloadable values when it may have missed invalidations (`membership.md, "Peers in doubt"`).
 ///
 /// Unlike `removeAll`, a drop keeps the tombstones, and is not sent to other members, the tier or other regions. Loads that overlap it
-/// store nothing. ``SourceLoader/mayDropValues`` chooses the caches.
+/// store nothing. ``SourceLoader/dropScope`` chooses the entries.
 final class ReloadableValues: Sendable {
     private let store: ByteStore
     private let caches: CacheRegistry
@@ -41,11 +41,13 @@ final class ReloadableValues: Sendable {
             sequence.wrappingAdd(1, ordering: .acquiringAndReleasing)
             defer { sequence.wrappingAdd(1, ordering: .acquiringAndReleasing) }
 
-            let affected = candidates.filter { $0.sourceLoader.mayDropValues && store.usage(of: $0.index).entries > 0 }
-            let indices = Set(affected.map(\.index))
-            if !indices.isEmpty {
+            var scopes: [CacheIndex: ByteStore.DropScope] = [:]
+            for cache in candidates where store.usage(of: cache.index).entries > 0 {
+                scopes[cache.index] = cache.sourceLoader.dropScope
+            }
+            if !scopes.isEmpty {
                 for slot in Slot.all {
-                    store.dropValues(of: indices, in: slot, raisesWatermarks: raisesWatermarks)
+                    store.dropValues(of: scopes, in: slot, raisesWatermarks: raisesWatermarks)
                 }
             }
             coherence.near.removeAll()

@@ -165,7 +165,8 @@ final class PrimaryBackupResolver: MissResolver {
     func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> TierResult {
         // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let backingStore, lease.replaced == .zero else { return .skipped }
-        // The tier's value may be older than a peer in doubt allows.
+        // The tier's value may be older than a peer in doubt allows. Other caches still read it, because it may be the only copy
+        // of a written value, which a load would replace.
         if cluster.isInDoubt, sourceLoader.mayDropValues {
             return .skipped
         }

@@ -36,14 +36,23 @@ package final class SourceLoader: Sendable {
         cache.hasLoader || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
     }
 
-    /// Whether every value can be loaded again. The store does not record which values were loaded, so a cache without a loader
-    /// qualifies only if neither its options nor a write suggest that it has others.
-    var mayDropValues: Bool {
-        guard cache.failure == nil else { return false }
+    /// The entries that this peer drops if it may have missed invalidations, or `nil` if it keeps them all.
+    var dropScope: ByteStore.DropScope? {
+        guard cache.failure == nil else { return nil }
         if cache.hasLoader || isDeclaredReloadable.load(ordering: .relaxed) {
+            return .allValues
+        }
+        return cache.isDeclaredCacheOnly ? nil : .loadedValues
+    }
+
+    /// Whether every value can be loaded again, including those on other peers and in the tier. A cache without a loader qualifies only
+    /// if neither its options nor a write suggest that it has others.
+    var mayDropValues: Bool {
+        guard let scope = dropScope else { return false }
+        if scope == .allValues {
             return true
         }
-        guard !cache.isDeclaredCacheOnly, cache.ackedBy == 1 else { return false }
+        guard cache.ackedBy == 1 else { return false }
         return isReloadable && !entries.hasStoredWrittenValue.load(ordering: .relaxed)
     }
 
@@ -91,7 +100,7 @@ package final class SourceLoader: Sendable {
         return await result(of: delivery.outcome, key, stamp: stamp, checksResult: checksResult, limit: limit, fill: fill)
     }
 
-    /// Returns the longest TTL of a result whose invalidation this peer may miss. It also applies in caches that cannot be dropped.
+    /// Returns the longest TTL of a result whose invalidation this peer may miss. Unlike a drop, it also applies in the tier.
     private func ttlInDoubt(ofLoadFrom generation: UInt64) -> Duration? {
         guard !cache.isDeclaredCacheOnly else { return nil }
         if reloadableValues.wereDropped(since: generation) {

@@ -1,10 +1,13 @@
 /// Checks the cache-only values against the tier when this peer's minority resumes (`protocol.md, "Ownership lease"`).
 ///
+/// The check then repeats in the background, because the majority may still be changing the tier.
+///
 /// A value is dropped only if the tier has a later change, because this may be its last copy. Dropping leaves no tombstone and raises no
 /// watermark, so it cannot reach the tier, another region or the majority. The ``Replicator`` calls this class.
 final class Resumption: Sendable {
     /// The progress of the comparison with the tier.
     private enum Phase {
+        /// No value is withheld. A background comparison may be running.
         case idle
         /// The first attempt has not ended. The minority serves no slot meanwhile.
         case comparing
@@ -17,7 +20,13 @@ final class Resumption: Sendable {
         var task: UInt64?
         /// Counts the changes of phase, so that the result of a cancelled attempt is ignored.
         var generation: UInt64 = 0
+        var nextRepetitionAt = MonotonicTime.distantPast
     }
+
+    /// The shortest pause before a background comparison.
+    private static let pauseMin = TimeSpan.seconds(5)
+    /// A pause is at least this many times as long as the last comparison, so that a large cache does not keep the tier busy.
+    private static let pauseFactor = 10
 
     /// One read from the tier covers values of about this total size, so that it can finish within the tier's timeout.
     private static let batchBytesMax = 256 << 10
@@ -61,9 +70,10 @@ final class Resumption: Sendable {
     }
 
     /// Starts an attempt to compare the values with the tier, if one is needed.
-    func tick() {
+    func tick(isResumedMinority: Bool) {
         state.withLock { state in
-            guard state.phase != .idle, state.task == nil else { return }
+            let isRepetitionDue = isResumedMinority && ClusterClock.monotonicNow >= state.nextRepetitionAt
+            guard state.phase != .idle || isRepetitionDue, state.task == nil else { return }
             let generation = state.generation
             state.task = cluster.tasks.start { await self.attemptComparison(in: generation) }
         }
@@ -83,20 +93,26 @@ final class Resumption: Sendable {
     private var cachesToCompare: [UntypedCache] {
         caches.all.filter { cache in
             guard cache.descriptor.failure == nil, !cache.descriptor.isStrict else { return false }
-            return cache.descriptor.hasBackingStore && !cache.sourceLoader.mayDropValues
+            return cache.descriptor.hasBackingStore && cache.sourceLoader.dropScope != .allValues
         }
     }
 
     private func attemptComparison(in generation: UInt64) async {
+        let isRepetition = state.withLock { $0.phase == .idle }
+        let startedAt = ClusterClock.monotonicNow
         let isComplete = await compareAllCaches()
-        if isComplete {
+        let endedAt = ClusterClock.monotonicNow
+        let elapsed: TimeSpan = endedAt - startedAt
+        let pause: TimeSpan = max(Self.pauseMin, elapsed * Self.pauseFactor)
+        if isComplete, !isRepetition {
             coherence.near.removeAll()
             coherence.invalidateAll()
         }
         state.withLock { state in
             guard state.generation == generation else { return }
             state.task = nil
-            enter(isComplete ? .idle : .awaitingTier, &state)
+            state.nextRepetitionAt = endedAt + pause
+            enter(isComplete || isRepetition ? .idle : .awaitingTier, &state)
         }
     }
 
@@ -130,6 +146,7 @@ final class Resumption: Sendable {
         guard let superseded = await tier.supersededWrites(among: writes), !Task.isCancelled else { return false }
         for write in superseded {
             write.key.bytes.withUnsafeBytes { store.discard(cache.descriptor.id(write.hash), $0, stamp: write.stamp) }
+            cache.nearCache.invalidateNearEntries(of: cache.descriptor.key(write.key.bytes), below: write.stamp.successor)
         }
         return true
     }

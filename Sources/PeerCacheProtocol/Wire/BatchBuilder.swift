@@ -52,6 +52,7 @@ package struct BatchBuilder: ~Copyable {
         entry.kind = Self.kind(of: info, content: content).rawValue
         entry.ttl_ms = WireEncoder.encoded(info.ttl)
         entry.last_removal = lastRemoval.rawValue
+        entry.loaded = info.isLoaded ? 1 : 0
 
         if info.isAbsence {
             entry.value = arena.data(WireAbsence.value)

@@ -94,6 +94,7 @@ package enum PayloadDecoder {
             kind: kind
         )
         decoded.lastRemoval = ClockReading(rawValue: min(message.last_removal, message.stamp_clock))
+        decoded.isLoaded = message.loaded != 0
         return decoded
     }
 

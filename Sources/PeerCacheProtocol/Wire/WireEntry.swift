@@ -21,6 +21,8 @@ package struct WireEntry {
     package var kind: Kind
     /// The key's latest removal before this value, or zero if the sender knows of none.
     package var lastRemoval = ClockReading.zero
+    /// See ``EntryInfo/isLoaded``.
+    package var isLoaded = false
 }
 
 extension EntryInfo {

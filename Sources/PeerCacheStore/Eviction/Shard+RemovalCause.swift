@@ -84,7 +84,7 @@ extension Shard {
 
     /// Records that a watermark has rejected a value. A loaded value does not count, because it can be loaded again.
     mutating func recordRejection(of request: WriteRequest) {
-        guard case .value(_, _, .explicit) = request.content else { return }
+        guard case .value = request.content, request.isExplicit else { return }
         recordRejection(hash: request.hash, now: now)
     }
 

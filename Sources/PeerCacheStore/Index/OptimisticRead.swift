@@ -28,7 +28,8 @@ struct OptimisticRead {
             stamp: Stamp(clock: clock, origin: origin),
             expiry: state.expires ? expiry : nil,
             valueBytes: Int(valueBytes),
-            kind: state.isTombstone ? .removal : .value
+            kind: state.isTombstone ? .removal : .value,
+            isLoaded: status.isLoaded
         )
     }
 }

@@ -69,6 +69,8 @@ struct EntryRef {
 
     /// The cache index, the state and the era of last use (see ``EraClock``), packed so that one atomic access covers them all.
     struct Status {
+        /// Cache indices never use this bit, because they are below ``CacheTable/cachesMax``.
+        private static let loadedFlag: UInt32 = 1 << 15
         private static let stateShift: UInt32 = 16
         private static let eraShift: UInt32 = 24
 
@@ -78,11 +80,15 @@ struct EntryRef {
             self.bits = bits
         }
 
-        init(cache: UInt16, state: State, era: UInt8) {
+        init(cache: UInt16, state: State, era: UInt8, isLoaded: Bool) {
             bits = UInt32(cache) | (UInt32(state.bits) &<< Self.stateShift) | (UInt32(era) &<< Self.eraShift)
+            if isLoaded {
+                bits |= Self.loadedFlag
+            }
         }
 
-        var cache: UInt16 { UInt16(truncatingIfNeeded: bits) }
+        var cache: UInt16 { UInt16(truncatingIfNeeded: bits & ~Self.loadedFlag) }
+        var isLoaded: Bool { (bits & Self.loadedFlag) != 0 }
 
         var state: State {
             get { State(bits: UInt8(truncatingIfNeeded: bits &>> Self.stateShift)) }
@@ -133,6 +139,9 @@ struct EntryRef {
     }
 
     var cache: UInt16 { status.cache }
+
+    /// See ``EntryInfo/isLoaded``.
+    var isLoaded: Bool { status.isLoaded }
 
     var state: State {
         get { status.state }
@@ -220,7 +229,8 @@ struct EntryRef {
             expiry: state.expires ? expiry : nil,
             valueBytes: Int(contentBytes) &- tagBytes,
             kind: kind,
-            tagCount: tagCount
+            tagCount: tagCount,
+            isLoaded: isLoaded
         )
     }
 

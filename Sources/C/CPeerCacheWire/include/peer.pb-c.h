@@ -346,10 +346,11 @@ struct  Peercache__Entry
   ProtobufCBinaryData tags;
   ProtobufCBinaryData tagged_value;
   uint64_t last_removal;
+  protobuf_c_boolean loaded;
 };
 #define PEERCACHE__ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__entry__descriptor) \
-    , 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, 0 }
+    , 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, 0, 0 }
 
 
 struct  Peercache__Compare
