@@ -82,7 +82,7 @@ extension Content {
         if info.isTombstone {
             self.init(ContentView.tombstone(version: SourceVersion.read(value)))
         } else {
-            self.init(ContentView.value(value, ttl: ttl, .explicit, tags: tags))
+            self.init(ContentView.value(value, ttl: ttl, info.isLoaded ? .fill : .explicit, tags: tags))
         }
     }
 }

@@ -47,7 +47,9 @@ extension Replicator {
             } else {
                 ttl = cache.entries.ttl(of: found)
             }
-            cache.entries.applyReplicated(found, as: key, ttl: ttl)
+            // A newer value may have been written, and the response does not tell.
+            let isLoaded = deferred.isLoaded && found.stamp == deferred.stamp
+            cache.entries.applyReplicated(found, as: key, ttl: ttl, kind: isLoaded ? .transferredFill : .explicit)
             return found.bytes.readableBytes
         }
 

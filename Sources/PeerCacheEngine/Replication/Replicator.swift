@@ -248,7 +248,7 @@ package final class Replicator: Sendable {
             handle(.answered(id, .none))
         }
         handle(demanded.isEmpty ? .tick : .demand(demanded))
-        resumption.tick()
+        resumption.tick(isResumedMinority: isResumedMinority)
     }
 
     /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.

@@ -31,7 +31,7 @@ extension ByteStore {
                     tags: tags,
                     stamp: entry.stamp,
                     ttl: entry.ttl?.duration,
-                    kind: .explicit,
+                    kind: entry.isLoaded ? .transferredFill : .explicit,
                     now: now
                 )
             }
@@ -123,7 +123,8 @@ extension ByteStore {
                     key: received.ownedKey,
                     stamp: entry.stamp,
                     version: version,
-                    ttl: entry.ttl
+                    ttl: entry.ttl,
+                    isLoaded: entry.isLoaded
                 )
             )
         } else if entryInfo(id, entry.key.bytes) == nil {

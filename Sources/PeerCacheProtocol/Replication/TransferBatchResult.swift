@@ -13,6 +13,8 @@ package struct TransferBatchResult {
         /// The time to live, measured from the stamp, or `nil` for none. It is saved here because the value is fetched later, and that
         /// response has no time to live if the value has expired.
         package var ttl: TimeToLive?
+        /// See ``EntryInfo/isLoaded``.
+        package var isLoaded = false
     }
 
     /// The sender's watermark for one bucket. Raising it before the bucket's deferred values have arrived would reject those values.
