@@ -3,8 +3,8 @@ extension CacheOptions {
     /// Returns options for values that no loader can restore, such as counters.
     ///
     /// Each value has three replicas, and two of them store a write before it returns, so the value survives the crash of one peer out of
-    /// three or more. The near cache is off, so a write is immediately visible on all peers. If no replica responds, a read throws instead
-    /// of returning nil.
+    /// three or more. The near cache is off, so a write is immediately visible on all peers while the key's owner responds. If no replica
+    /// responds, a read throws instead of returning nil.
     /// - Parameter ttl: The time to live, or nil to keep values until they are evicted.
     public static func cacheOnly(ttl: Duration? = nil) -> CacheOptions {
         CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)

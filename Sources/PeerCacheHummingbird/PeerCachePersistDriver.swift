@@ -10,8 +10,9 @@ public import PeerCache
 /// ```
 /// The driver adapts a `SessionStore`.
 ///
-/// Values are stored as JSON. Every read goes to the key's owner, so a write is immediately visible on all instances. A session ID is a
-/// credential, so keys are treated as secret (`CacheOptions.keysAreSecret`) and the cache stores their SHA-256 hashes.
+/// Values are stored as JSON. Every read goes to the key's owner, so a write is immediately visible on all instances while the owner
+/// responds. A session ID is a credential, so keys are treated as secret (`CacheOptions.keysAreSecret`) and the cache stores their
+/// SHA-256 hashes.
 ///
 /// The methods throw `PeerCacheError`, as well as `PersistError.duplicate` and `.invalidConversion` where Hummingbird requires
 /// them. If none of the peers that could have a value responds, reads throw `.peerUnreachable`.

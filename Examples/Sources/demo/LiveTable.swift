@@ -36,7 +36,7 @@ struct LiveTable {
           miss              reads served by none of these
           database/s        database queries per second
           p50, p99          latency of successful requests, as the clients see it
-        Expect failed requests in (g), where uncached products cannot be loaded, and in (h), where requests to the paused instance time out.
+        Expect failed requests in (g) and (n), where uncached products cannot be loaded, and in (h), where the paused instance times out.
         The other instances keep serving in (h) and (l). They read the sick instance's keys from a replica or the database.
         """
 

@@ -8,8 +8,8 @@ public import NIOCore
 /// let greeting = try await store.get("greeting", as: String.self)
 /// ```
 ///
-/// Values are stored as JSON. Every read goes to the key's owner, so a write is immediately visible on all instances. If all values have
-/// one type, prefer a ``Cache``, which has a loader and a near cache.
+/// Values are stored as JSON. Every read goes to the key's owner, so a write is immediately visible on all instances while the owner
+/// responds. If all values have one type, prefer a ``Cache``, which has a loader and a near cache.
 ///
 /// The methods throw the errors of ``Cache``. A key of more than 1,024 bytes counts as missing, and storing it throws `.keyTooLong`.
 public struct CodableStore: Sendable {

@@ -11,8 +11,8 @@ internal import PeerCacheEngine
 /// try await sessions.remove(id)                            // Log out.
 /// ```
 ///
-/// Sessions are stored as JSON. Every read goes to the key's owner, so a logout is immediately visible on all instances. A session ID is a
-/// credential, so the cache stores its SHA-256 hash, and it never appears in logs or on the admin page.
+/// Sessions are stored as JSON. Every read goes to the key's owner, so a logout is immediately visible on all instances while the owner
+/// responds. A session ID is a credential, so the cache stores its SHA-256 hash, and it never appears in logs or on the admin page.
 ///
 /// The methods throw the errors of ``Cache``. If a session's owner is too slow, or none of its replicas responds, reads throw
 /// `.peerUnreachable`, so that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws

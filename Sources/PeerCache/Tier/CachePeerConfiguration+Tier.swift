@@ -27,7 +27,7 @@ extension CachePeerConfiguration {
         ///     that all peers can reach, not a replica, Sentinel or cluster. With the `TLS` trait, `rediss://` encrypts the connections
         ///     and verifies the server against the system's root certificates.
         ///   - keepFor: How long the tier keeps values that have no time to live, 1 min...365 days. Defaults to 7 days.
-        ///   - timeout: How long a read or write waits before this peer continues without the tier, 10 ms...10 s. Defaults to 200 ms. The
+        ///   - timeout: How long a read or write waits before the tier counts as unavailable, 10 ms...10 s. Defaults to 200 ms. The
         ///     actual wait can be up to 100 ms longer, and longer still for values of several megabytes.
         public static func redis(_ url: String, keepFor: Duration = .seconds(604_800), timeout: Duration = .milliseconds(200)) -> Tier {
             redis(url, roots: nil, keepFor: keepFor, timeout: timeout)
