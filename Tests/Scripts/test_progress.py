@@ -14,6 +14,9 @@ ROUTINE = [
     "[12/588] Compiling PeerCacheCore Stamp.swift",
     "◇ Test errorIsThrown(error:) started.",
     "◇ Test case passing 1 argument seed → 1 to decodes(seed:) started.",
+    '◇ Test case passing 1 argument text → "*1',
+    "$1",
+    '" to malformedReplyThrows(text:) started.',
     "✔ Test errorIsThrown(error:) passed after 0.001 seconds.",
     "✔ Suite StampTests passed after 0.002 seconds.",
 ] * 30
