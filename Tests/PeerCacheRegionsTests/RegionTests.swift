@@ -414,6 +414,33 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func mergeRemovesAnOverruledValueInTheOtherRegion() async throws {
+        try await withRegions(isolationTimeout: .seconds(10)) { regions in
+            let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
+            var options = CacheOptions.cacheOnly()
+            options.acrossRegions = .values
+            let caches = (peers + regions.us.peers).map { $0.cache("sessions", key: Int.self, value: String.self, options: options) }
+            let majority = caches[0]
+            let minority = caches[1]
+            let remote = caches[2]
+            try await majority.set(1, "session")
+            try await ClusterClock.sleep(for: .seconds(40))
+
+            try peers[0].setLink(to: peers[1], isBlocked: true)
+            try await waitUntilResumed([peers[0]])
+            try await waitUntilResumed([peers[1]])
+            try await minority.remove(1)
+            try await eventually("the logout arrives") { try await remote.get(1) == nil }
+            _ = try await majority.touch(1, ttl: .seconds(3_600))
+            try await eventually("the touched value arrives") { try await remote.get(1) == "session" }
+
+            try peers[0].setLink(to: peers[1], isBlocked: false)
+            try await regions.eu.settle()
+            try await majority.expect(1, nil)
+            try await eventually("the merge's removal arrives", seconds: 5) { try await remote.get(1) == nil }
+        }
+    }
+
     /// A merge adds a minority's value if the majority has no entry for its key.
     @Test func bucketInvalidationLeavesTombstonesForCacheOnlyValues() async throws {
         try await withRegions { regions in

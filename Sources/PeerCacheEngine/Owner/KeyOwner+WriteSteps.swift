@@ -89,8 +89,9 @@ extension KeyOwner {
     private func interestedObservers(of write: Write, to key: HashedKey) -> [any WriteObserver] {
         var observed = write
         // A merge's replay shares the clock of the entry that it overrules, whereas a lost write has advanced the clock. The merged removal
-        // may stand for another region's overwrite, so sending it back would remove that region's current value.
-        if let limit = write.olderThan, limit.clock == entries.knownStamp(key).clock {
+        // may stand for another region's overwrite, so sending it back would remove that region's current value. With replicated values,
+        // however, that region may have the overruled value itself.
+        if let limit = write.olderThan, limit.clock == entries.knownStamp(key).clock, !cache.options.sendsValuesToRegions {
             observed.staysInRegion = true
         }
         return observers.filter { $0.observes(observed, in: cache) }
