@@ -133,6 +133,21 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func errorOfAClosureDoesNotFailAReadWithoutALoader() async throws {
+        struct Down: Error {}
+        try await withPeers(2, hasLoader: false) { _, caches in
+            for key in 0..<4 {
+                async let failed = try? caches[0].getOrLoad(key) { () -> String? in
+                    try await ClusterClock.sleep(for: .milliseconds(200))
+                    throw Down()
+                }
+                try await ClusterClock.sleep(for: .milliseconds(100))
+                try await caches[1].expect(key, nil)
+                _ = await failed
+            }
+        }
+    }
+
     @Test func removeAllSurvivesARestart() async throws {
         for key in 0..<50 {
             source[key] = "old"

@@ -5,6 +5,7 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
 
 /// Tests the limits of loading on the caller's instance. The durations are in simulated time.
 @Suite(.simulated, .timeLimit(.minutes(5))) struct CallerLoadTests {
@@ -57,12 +58,14 @@ import Testing
         }
     }
 
-    @Test func slowDatabaseGetsFewSecondLoads() async throws {
+    /// The longer queries take more than half of `loadTimeout`.
+    @Test(arguments: [TwinService.Call.get, .getOrLoad], [Duration.seconds(3), .seconds(6)])
+    func slowDatabaseGetsFewSecondLoads(call: TwinService.Call, latency: Duration) async throws {
         try await withService { _, service in
             try await service.warmUp()
-            service.database.connections = [Self.slow, Self.slow, Self.slow]
+            service.database.connections = Array(repeating: .init(latency: latency), count: 3)
             for round in 0..<4 {
-                try await service.readAll(100 * round..<100 * (round + 1), on: 0..<3)
+                try await service.readAll(100 * round..<100 * (round + 1), with: call, on: 0..<3)
             }
             // Each owner allows each instance at most three second loads in advance.
             #expect(service.database.takeQueries().count <= 400 + 40 + 27)
@@ -186,6 +189,57 @@ import Testing
         }
     }
 
+    @Test func observersAndTheRedisPortUseTheOwnersLoader() async throws {
+        try await withTestCluster(2, configure: { $0 = testConfiguration() }) { cluster in
+            let configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) { $0.role = .observer }
+            let observer = try CachePeer(configuration: configuration)
+            let run = Task { try await observer.run() }
+            defer { run.cancel() }
+            let peers = cluster.peers + [observer]
+            let database = TwinDatabase(latencies: peers.map { _ in Self.fast.latency })
+            let service = TwinService(peers, database: database)
+            try await PeerCacheTestSupport.eventually("the observer is ready") { observer.readiness.isReady }
+            try await cluster.settle()
+            let keys = service.keys(ownedBy: 0, count: 4)
+
+            _ = try await service.caches[2].get(keys[0])
+            _ = try await service.caches[2].getMany(keys[1...2])
+            let port = ByteCache(peers[1], "rows", options: CacheOptions())
+            _ = try await port.get(keys[3].keyBytes, freshness: .allWrites)
+            #expect(database.takeQueries().count == keys.count)
+
+            let rows = try await service.caches[0].getMany(keys)
+            #expect(keys.map { rows[$0]?.loadedBy } == [0, 0, 0, 0])
+            #expect(database.takeQueries().isEmpty)
+        }
+    }
+
+    @Test func instanceWithoutTheLoaderUsesTheOwners() async throws {
+        try await withTestCluster(2) { cluster in
+            let database = TwinDatabase(latencies: [Self.fast.latency])
+            let service = TwinService([cluster.peers[0]], database: database)
+            let reader = cluster.peers[1].cache("rows", key: Int.self, value: TwinDatabase.Row.self)
+            try await cluster.settle()
+            let keys = service.keys(ownedBy: 0, count: 3)
+            #expect(try await reader.get(keys[0])?.loadedBy == 0)
+            #expect(try await reader.getMany(keys).values.map(\.loadedBy) == [0, 0, 0])
+        }
+    }
+
+    @Test func getManyAtTheOwnerOutlastsTheTimeoutOfAStuckClosure() async throws {
+        try await withService(options: .init(loadsOn: .owner)) { _, service in
+            try await service.warmUp()
+            // The owner's second loads are too slow to earn their budget back.
+            service.database.connections = [Self.slow, .init(latency: .seconds(60)), Self.slow]
+            let keys = service.keys(ownedBy: 0, count: 4)
+            async let stuck: Void? = try? service.readAll(keys, with: .getOrLoad, on: 1..<2)
+            try await ClusterClock.sleep(for: Self.headStart)
+            let rows = try await service.caches[0].getMany(keys + service.keys(ownedBy: 2, count: 1))
+            #expect(keys.map { rows[$0]?.loadedBy } == [0, 0, 0, 0])
+            _ = await stuck
+        }
+    }
+
     @Test func ownersLoadTheKeysOfAGetManyAtTheSameTime() async throws {
         try await withService(options: .init(loadsOn: .owner)) { _, service in
             service.database.connections = [Self.slow, Self.slow, Self.slow]
@@ -226,11 +280,11 @@ import Testing
 
 extension TwinService {
     /// Reads each key on each of the instances, all at once.
-    fileprivate func readAll(_ keys: some Sequence<Int> & Sendable, on instances: Range<Int>) async throws {
+    fileprivate func readAll(_ keys: some Sequence<Int> & Sendable, with call: Call = .get, on instances: Range<Int>) async throws {
         try await withThrowingDiscardingTaskGroup { group in
             for key in keys {
-                for cache in caches[instances] {
-                    group.addTask { @Sendable in _ = try await cache.get(key) }
+                for instance in instances {
+                    group.addTask { @Sendable in _ = try await read([key], with: call, on: instance) }
                 }
             }
         }

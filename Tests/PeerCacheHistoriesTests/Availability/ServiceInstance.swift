@@ -25,6 +25,7 @@ struct ServiceInstance: Sendable {
         configuration.bind.port = port
         configuration.discovery = .peers(seeds.map { "127.0.0.1:\($0)" })
         configuration.memory = .megabytes(4)
+        configuration.minimumPeers = 3
         configuration.eventLoopGroup = process.makeEventLoop()
         configuration.logger.logLevel = .critical
         self.port = port

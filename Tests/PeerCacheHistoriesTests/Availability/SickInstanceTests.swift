@@ -85,6 +85,31 @@ import Testing
         }
     }
 
+    @Test func strictCacheStoresLoadsWhileTheOwnersPoolIsBlocked() async throws {
+        try await ServiceCluster.run { cluster in
+            var caches: [Cache<Int, Int>] = []
+            for instance in cluster.instances {
+                let cache = try await instance.run { instance in
+                    instance.peer.cache("strict", key: Int.self, value: Int.self, options: .strict) { key in
+                        try await cluster.database.query(key, from: instance.port)
+                    }
+                }
+                caches.append(cache)
+            }
+            try await ClusterClock.sleep(for: .seconds(10))
+            cluster.victim.process.setPool(.blocked)
+            try await cluster.repeating(for: .seconds(2)) { try await cluster.expectFastRead() }
+
+            let keys = 1_000..<1_040
+            for (instance, cache) in zip(cluster.instances, caches).dropFirst() {
+                for key in keys {
+                    try await cluster.expectFast { _ = try await instance.run { _ in try await cache.get(key) } }
+                }
+            }
+            #expect(cluster.database.queries.map(\.key).filter(keys.contains) == Array(keys))
+        }
+    }
+
     @Test func avoidedPeerServesNothingThatWasInvalidatedMeanwhile() async throws {
         try await ServiceCluster.run { cluster in
             let keys = [try await cluster.victim.ownedKey(), try await cluster.healthy[1].ownedKey()]
