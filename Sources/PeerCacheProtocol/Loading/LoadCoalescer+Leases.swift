@@ -9,9 +9,9 @@ extension LoadCoalescer {
         enum Reason {
             /// No other holder was at work.
             case first
-            /// Another instance was stuck. This load is paid for from the budget in ``LoadHistory``.
+            /// Another holder was stuck. This load is paid for from the budget in ``LoadHistory``.
             case second
-            /// Another holder has failed, or has used half of the timeout.
+            /// Another holder has failed.
             case retry
         }
 
@@ -44,8 +44,7 @@ extension LoadCoalescer {
     }
 
     package func grant(of leaseholder: WaiterID) -> (lease: Stamp, runner: LoadRunner)? {
-        guard let lease = leases[leaseholder], let holders = loads[lease]?.grants?.holders else { return nil }
-        guard let holder = holders.first(where: { $0.id == leaseholder }) else { return nil }
+        guard let holder = holder(leaseholder), let lease = leases[leaseholder] else { return nil }
         return (lease, holder.runner)
     }
 
@@ -80,13 +79,28 @@ extension LoadCoalescer {
         let ownLoader = loads[lease]?.grants?.ownLoader.map { LoadWaiters.Waiter(id: $0, runner: .ownLoader) }
         let preferred = loads[lease]?.isRefresh == true ? ownLoader : nil
         guard let waiter = preferred ?? candidates(for: lease).first ?? ownLoader else {
-            loads[lease]?.grants = nil
-            closeToNewWaiters(lease)
-            effects.append(.noWaiterCanLoad(lease: lease))
+            endWithoutRunner(lease, &effects)
             return
         }
         history.recordFirstLoad(on: waiter.runner.site)
         grant(lease, to: waiter, as: .first, now: now, &effects)
+    }
+
+    /// Lets every remaining runner try at once, after the last holder has failed.
+    private mutating func grantRetries(_ lease: Stamp, now: Instant, _ effects: inout [Effect]) {
+        let waiters = candidates(for: lease)
+        if waiters.isEmpty {
+            endWithoutRunner(lease, &effects)
+        }
+        for waiter in waiters {
+            grant(lease, to: waiter, as: .retry, now: now, &effects)
+        }
+    }
+
+    private mutating func endWithoutRunner(_ lease: Stamp, _ effects: inout [Effect]) {
+        loads[lease]?.grants = nil
+        closeToNewWaiters(lease)
+        effects.append(.noWaiterCanLoad(lease: lease))
     }
 
     /// Lets one more waiter query the data source, if the holders are stuck.
@@ -95,12 +109,9 @@ extension LoadCoalescer {
         let elapsed = now - latest.start
         guard elapsed >= min(LoadHistory.stuckAfterMin, timeout / 2) else { return }
 
-        let candidates = candidates(for: lease)
-        for waiter in candidates {
+        for waiter in candidates(for: lease) {
             let site = waiter.runner.site
-            guard !grants.holders.contains(where: { $0.runner.site == site }) else { continue }
-            let waitLimit = history.waitLimit(of: site, timeout: timeout)
-            guard elapsed >= waitLimit else { continue }
+            guard let waitLimit = waitLimit(of: waiter.runner, behind: grants.holders), elapsed >= waitLimit else { continue }
             guard history.canAffordSecondLoad(on: site) else {
                 if leasesAwaitingBudget[site, default: []].count < loadsMax {
                     leasesAwaitingBudget[site, default: []].append(lease)
@@ -111,12 +122,15 @@ extension LoadCoalescer {
             grant(lease, to: waiter, as: .second, now: now, &effects)
             return
         }
+    }
 
+    /// Returns how long a runner waits before it starts a second load, or `nil` if that load would only repeat a holder's.
+    private func waitLimit(of runner: LoadRunner, behind holders: [Leaseholder]) -> Duration? {
+        let limit = history.waitLimit(of: runner.site, timeout: timeout)
+        guard let neighbour = holders.last(where: { $0.runner.site == runner.site }) else { return limit }
         // Closures differ from call to call, so even one on the same instance may succeed.
-        guard elapsed >= timeout / 2, latest.runner.kind == .closure else { return }
-        if let waiter = candidates.first(where: { $0.runner.kind == .closure }) {
-            grant(lease, to: waiter, as: .retry, now: now, &effects)
-        }
+        guard runner.kind == .closure, neighbour.runner.kind == .closure else { return nil }
+        return max(limit, timeout / 2)
     }
 
     private mutating func grant(
@@ -169,28 +183,25 @@ extension LoadCoalescer {
     mutating func failed(by id: WaiterID, now: Instant, _ effects: inout [Effect]) {
         guard let (holder, lease) = endLease(of: id, .failed, now: now) else { return }
         pauseReloads(lease, on: holder.runner.site, now: now)
-        let others = candidates(for: lease).filter { $0.runner != holder.runner }
-        let hasOtherHolders = loads[lease]?.grants?.holders.isEmpty == false
-        guard hasOtherHolders || !others.isEmpty else {
-            effects.append(.fail(remove(lease), lease: lease))
-            effects.append(.cancelLoader(lease: lease))
-            return
-        }
-
         let failedWaiters = loads[lease]?.waiters.removeAll(of: holder.runner) ?? []
         for waiter in failedWaiters {
             leases[waiter] = nil
         }
         effects.append(.fail(failedWaiters, lease: lease))
+
+        let hasOtherHolders = loads[lease]?.grants?.holders.isEmpty == false
+        guard hasOtherHolders || loads[lease]?.waiters.isEmpty == false else {
+            remove(lease)
+            effects.append(.cancelLoader(lease: lease))
+            return
+        }
         loads[lease]?.isRefresh = false
         loads[lease]?.grants?.failureCount += 1
         if loads[lease]?.grants?.failureCount == Self.failuresMax {
             closeToNewWaiters(lease)
         }
         if !hasOtherHolders {
-            for waiter in others {
-                grant(lease, to: waiter, as: .retry, now: now, &effects)
-            }
+            grantRetries(lease, now: now, &effects)
         }
         continueSecondLoads(after: holder, now: now, &effects)
     }
