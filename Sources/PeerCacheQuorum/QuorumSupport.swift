@@ -22,8 +22,8 @@ package final class QuorumSupport: StrictCacheSupport {
         StrictResolver(cluster: local.cluster, entries: local.entries, sourceLoader: sourceLoader, quorum: makeQuorum(for: local))
     }
 
-    package func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader) -> any Consistency {
-        StrictCache(local: local, keyLoader: keyLoader, fallbackLoader: fallbackLoader, quorum: makeQuorum(for: local))
+    package func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader) -> any Consistency {
+        StrictCache(local: local, keyLoader: keyLoader, quorum: makeQuorum(for: local))
     }
 
     private func makeQuorum(for local: LocalComponents) -> VoterQuorum {

@@ -11,10 +11,9 @@ final class StrictCache: Consistency {
     private let inputs: InputTracker
     private let requests: SharedRequests
     private let keyLoader: KeyLoader
-    private let fallbackLoader: FallbackLoader
     private let quorum: VoterQuorum
 
-    init(local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader, quorum: VoterQuorum) {
+    init(local: LocalComponents, keyLoader: KeyLoader, quorum: VoterQuorum) {
         cluster = local.cluster
         cache = local.cache
         entries = local.entries
@@ -23,17 +22,16 @@ final class StrictCache: Consistency {
         inputs = local.inputs
         requests = local.requests
         self.keyLoader = keyLoader
-        self.fallbackLoader = fallbackLoader
         self.quorum = quorum
     }
 
-    func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+    func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome? {
         let hasFallback = intent.canLoad(in: cache) && intent.freshness == .configured
         let policy: WaitPolicy = hasFallback ? .unlessSlow() : .untilTimeout
         guard let (outcome, _) = try await quorum.read(key, responsesMin: quorum.sizes.readFrom, waiting: policy) else {
             statistics.history.record(key.hash, .absent, .ownerLost)
             if intent.canLoad(in: cache) {
-                return try await fallbackLoader.loadLocally(key, intent: intent)
+                return nil
             }
             throw quorum.noQuorumError(to: "read")
         }
@@ -55,22 +53,19 @@ final class StrictCache: Consistency {
     }
 
     /// Loads a key that the quorum has missed. The key's owner coordinates the load if possible, so that all readers share it.
-    private func load(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
-        guard let owner = cluster.routing.owner(key.hash), cluster.health.sustained(owner) == .healthy else {
+    private func load(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome? {
+        guard let owner = cluster.routing.owner(key.hash), cluster.health.sustained(owner).isAnswering else {
             statistics.history.record(key.hash, .absent, .ownerLost)
-            return try await loadLocally(key, intent: intent)
+            return nil
         }
         guard owner == cluster.me else {
             return try await load(key, at: owner, intent: intent)
         }
         let result = await keyLoader.joinLoad(key, intent: intent)
-        if let outcome = try inputs.readOutcome(of: result) {
-            return outcome
-        }
-        return try await loadLocally(key, intent: intent)
+        return try inputs.readOutcome(of: result)
     }
 
-    private func load(_ key: HashedKey, at owner: PeerID, intent: ReadIntent) async throws -> ReadOutcome {
+    private func load(_ key: HashedKey, at owner: PeerID, intent: ReadIntent) async throws -> ReadOutcome? {
         let loader = intent.requestedLoader(in: cache)
         let message = cache.message(.get(loadedBy: loader, known: intent.known), key: key.bytes)
         let response = await requests.send(message, to: owner, intent: intent, waiting: .unlessSick)
@@ -84,28 +79,15 @@ final class StrictCache: Consistency {
             return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
             statistics.history.record(key.hash, .absent, .ownerLost)
-            return try await loadLocally(key, intent: intent)
+            return nil
         case .notOwner, .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
-            return try await loadLocally(key, intent: intent)
+            return nil
         default:
             throw cache.error(of: response, from: owner)
         }
     }
 
-    /// Runs the local loader because the owner cannot load the key. If the loader fails, falls back to an expired value from one of the
-    /// voters. That value must have the stamp `intent.known`, which is the newest stamp that the quorum reported.
-    private func loadLocally(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
-        do {
-            return try await fallbackLoader.loadLocally(key, intent: intent)
-        } catch {
-            guard let found = await expiredValue(key, stamped: intent.known) else { throw error }
-            if found.ttl == .zero {
-                statistics.counters.add(.expiredHits)
-            }
-            return .found(found)
-        }
-    }
-
+    /// Returns the voters' value with this stamp, which is the newest that a quorum has reported.
     private func expiredValue(_ key: HashedKey, stamped stamp: Stamp) async -> FoundValue? {
         guard cache.staleWindow > .zero else { return nil }
         for voter in quorum.voters(of: key.hash, cluster.routing) where cluster.health[voter].isAnswering {

@@ -3,7 +3,8 @@
 package protocol Consistency: AnyObject, Sendable {
     /// Reads a key, and loads it on a miss if the intent allows that.
     /// - Parameter intent: Decides who loads the key. The result may be its undecodable value, which ``FencedReader`` then replaces.
-    func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome
+    /// - Returns: `nil` if no peer can serve the key or share its load. ``FencedReader`` then loads it locally.
+    func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome?
     /// Returns the key's fresh value from whichever peer stores it, without starting or waiting for a load.
     func readCached(_ key: HashedKey) async throws -> FoundValue?
     /// Returns an expired value from any replica. This is the last resort when the owner is unresponsive and the local load has failed.

@@ -9,7 +9,7 @@ package protocol StrictCacheSupport: AnyObject, Sendable {
     /// Creates the component that takes the place of a cache's ``PrimaryBackupResolver``.
     func makeResolver(for local: LocalComponents, sourceLoader: SourceLoader) -> any MissResolver
     /// Creates the component that takes the place of a cache's ``PrimaryBackupCache``.
-    func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader) -> any Consistency
+    func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader) -> any Consistency
     /// Serves a request that is addressed to a key's owner. For strict caches, this replaces ``OwnerServer``.
     func serve(_ request: CacheRequest)
 }

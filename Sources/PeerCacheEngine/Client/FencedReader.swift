@@ -70,14 +70,20 @@ package final class FencedReader: Sendable {
     func sharedOutcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: cache) {
             let fence = fences.invalidationFence(for: key)
-            var outcome: ReadOutcome
+            var shared: ReadOutcome?
             do {
-                outcome = try await consistency.read(key, intent: intent)
-                if case .found(let found?) = outcome, found.stamp == intent.undecodable {
-                    outcome = try await readReplacement(of: found, key, intent: intent)
+                shared = try await consistency.read(key, intent: intent)
+                if case .found(let found?) = shared, found.stamp == intent.undecodable {
+                    shared = try await readReplacement(of: found, key, intent: intent)
                 }
             } catch let error as EngineError where intent.canLoad(in: cache) {
                 return try await recover(from: error, key, intent: intent)
+            }
+            let outcome: ReadOutcome
+            if let shared {
+                outcome = shared
+            } else {
+                outcome = try await loadUnserved(key, intent: intent)
             }
             guard let value = outcome.value, fences.isInvalidated(value, of: key, by: fence) else { return outcome }
             if case .lease(let lease) = outcome {
@@ -88,6 +94,18 @@ package final class FencedReader: Sendable {
         // The cluster's value has been invalidated, so bypass it.
         statistics.history.record(key.hash, .absent)
         return try await fallbackLoader.loadLocally(key, intent: intent)
+    }
+
+    /// Loads a key that no peer can serve. If the loader fails, this returns a replica's expired value.
+    private func loadUnserved(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        do {
+            return try await fallbackLoader.loadLocally(key, intent: intent)
+        } catch {
+            guard cache.staleWindow > .zero, let found = await consistency.readExpiredValue(key) else { throw error }
+            guard found.stamp != intent.undecodable else { throw error }
+            statistics.recordStaleRead(found)
+            return .found(found)
+        }
     }
 
     /// Keeps another instance's trouble from failing a read that can load the key itself.

@@ -105,7 +105,7 @@ package final class LeaseHolder: Sendable {
             // No owner waits for this outcome, so the only work left is to find a stale value after a failure. While the key's invalidation
             // is pending, the replicas may still have the invalidated value, which must not be served.
             guard outcome.isFailure, !pendingRemovals.covers(key, of: cache) else { return Receipt() }
-            return Receipt(stale: await consistency.readExpiredValue(key))
+            return await receiptWithReplicasValue(key)
         case .local:
             return await reportLocally(outcome, of: lease, key)
         case .remote(let owner):
@@ -113,6 +113,12 @@ package final class LeaseHolder: Sendable {
             let sendable = outcome.limited(to: cluster.valueBytesMax, keepsOldValue: kind == .closure && lease.old != nil)
             return await send(sendable, of: lease, key, to: owner)
         }
+    }
+
+    private func receiptWithReplicasValue(_ key: HashedKey) async -> Receipt {
+        guard let stale = await consistency.readExpiredValue(key) else { return Receipt() }
+        statistics.recordStaleRead(stale)
+        return Receipt(stale: stale)
     }
 
     private func reportLocally(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> Receipt {
@@ -176,7 +182,7 @@ package final class LeaseHolder: Sendable {
                 post(.abandoned)
             }
             if outcome.isFailure {
-                return Receipt(stale: await consistency.readExpiredValue(key))
+                return await receiptWithReplicasValue(key)
             }
         default:
             break

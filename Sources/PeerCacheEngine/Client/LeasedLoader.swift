@@ -99,9 +99,7 @@ final class LeasedLoader: Sendable {
     private func serveStale(_ stored: FoundValue) -> LoadResult {
         var found = stored
         found.isCacheable = false
-        if found.ttl == .zero {
-            statistics.counters.add(.expiredHits)
-        }
+        statistics.recordStaleRead(found)
         return .value(found)
     }
 

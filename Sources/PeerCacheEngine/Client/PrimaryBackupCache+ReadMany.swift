@@ -76,7 +76,14 @@ extension PrimaryBackupCache {
     private func loadAsOwner(_ keyBytes: [UInt8], intent: ReadIntent) async throws -> BatchResult {
         let key = cache.key(keyBytes)
         let token = cache.usesNear ? nearCache.nearToken(key.hash) : nil
-        guard case .done(.found(let found)) = try await readAsOwner(key, intent: intent) else { return .unresolved }
+        let attempt: KeyRouter.Attempt<ReadOutcome?>
+        do {
+            attempt = try await readAsOwner(key, intent: intent)
+        } catch let error as EngineError where error.kind == .overloaded {
+            // This also happens if another instance's load has timed out. An individual read recovers from that.
+            return .unresolved
+        }
+        guard case .done(.found(let found)?) = attempt else { return .unresolved }
         statistics.recordRead(key, found?.source ?? .absent)
         guard let found else { return .absent }
         return .cacheable(BatchValue(found, key, token))

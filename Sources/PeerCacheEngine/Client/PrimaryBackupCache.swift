@@ -39,14 +39,14 @@ package final class PrimaryBackupCache: Consistency {
 
     var router: KeyRouter { KeyRouter(cluster: cluster) }
 
-    /// Reads a key at its owner. If the owner is sick, this falls back on the other replicas and then on the local loader.
-    package func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+    /// Reads a key at its owner. If the owner is sick, this falls back on the other replicas.
+    package func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome? {
         let canLoad = intent.canLoad(in: cache)
         var refusal: Refusal?
         return try await router.run(.read(loads: canLoad), key.hash, hasFallback: acceptsFallbackReads(intent)) {
             step,
             routing,
-            deadline -> KeyRouter.Attempt<ReadOutcome> in
+            deadline -> KeyRouter.Attempt<ReadOutcome?> in
             let lastRefusal = refusal.take()
             switch step {
             case .send(let owner) where owner == routing.me:
@@ -69,7 +69,7 @@ package final class PrimaryBackupCache: Consistency {
                 if !intent.callerCanLoad {
                     try checkAnswered(key, after: lastRefusal)
                 }
-                return .done(try await loadLocally(key, intent: intent))
+                return .done(nil)
             }
         }
     }
@@ -89,7 +89,7 @@ package final class PrimaryBackupCache: Consistency {
         }
     }
 
-    func readAsOwner(_ key: HashedKey, intent: ReadIntent) async throws -> KeyRouter.Attempt<ReadOutcome> {
+    func readAsOwner(_ key: HashedKey, intent: ReadIntent) async throws -> KeyRouter.Attempt<ReadOutcome?> {
         switch keyOwner.read(key.hash, cluster.routing, intent: intent, lookUp: { keyOwner.storedValue(key) }) {
         case .found(let found):
             return .done(.found(found))
@@ -110,7 +110,7 @@ package final class PrimaryBackupCache: Consistency {
         }
         let load = await keyLoader.joinLoad(key, intent: intent)
         if case .tooLarge = load {
-            return .done(try await fallbackLoader.loadLocally(key, intent: intent))
+            return .done(nil)
         }
         guard let outcome = try inputs.readOutcome(of: load) else {
             return notServing(key, canLoad: intent.canLoad(in: cache))
@@ -125,7 +125,7 @@ package final class PrimaryBackupCache: Consistency {
         intent: ReadIntent,
         _ deadline: Deadline,
         refusal: inout Refusal?
-    ) async throws -> KeyRouter.Attempt<ReadOutcome> {
+    ) async throws -> KeyRouter.Attempt<ReadOutcome?> {
         let loader = intent.requestedLoader(in: cache)
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
         let canLoad = intent.canLoad(in: cache)
@@ -163,7 +163,7 @@ package final class PrimaryBackupCache: Consistency {
             refusal = Refusal(by: owner, reason: .shuttingDown)
             return .failed(.refused(hasSamePlacement: true))
         case .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
-            return .done(try await loadLocally(key, intent: intent))
+            return .done(nil)
         // An owner that still sends anything may have acknowledged a logout that its replicas lack.
         case .unanswered(.timedOut) where !policy.hasFallback && requiresResponse && cluster.health[owner] != .unresponsive:
             let cause = SlowOwnerError()
@@ -245,28 +245,9 @@ package final class PrimaryBackupCache: Consistency {
         }
     }
 
-    /// Runs the local loader because no other peer can provide the value. If the loader fails, this returns a replica's expired value.
-    private func loadLocally(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
-        do {
-            return try await fallbackLoader.loadLocally(key, intent: intent)
-        } catch {
-            guard let found = await readExpiredValue(key, intent: intent) else { throw error }
-            return .found(found)
-        }
-    }
-
     package func readExpiredValue(_ key: HashedKey) async -> FoundValue? {
-        await readExpiredValue(key, intent: .get)
-    }
-
-    private func readExpiredValue(_ key: HashedKey, intent: ReadIntent) async -> FoundValue? {
         guard cache.staleWindow > .zero else { return nil }
-        let found = try? await readFromReplicas(key, cluster.routing, intent: intent, orExpired: true, deadline: cluster.makeDeadline())
-        guard let found else { return nil }
-        if found.ttl == .zero {
-            statistics.counters.add(.expiredHits)
-        }
-        return found
+        return try? await readFromReplicas(key, cluster.routing, intent: .get, orExpired: true, deadline: cluster.makeDeadline())
     }
 
     /// Reads a key from its replicas when the owner is sick. Replicas return only stored values and never load.

@@ -211,9 +211,7 @@ package final class KeyLoader: Sendable {
     /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
     func staleValue(_ key: HashedKey, known: Stamp) -> FoundValue? {
         guard case .value(let found) = resolver.cachedFallback(key, known: known) else { return nil }
-        if found.ttl == .zero {
-            statistics.counters.add(.expiredHits)
-        }
+        statistics.recordStaleRead(found)
         return found
     }
 

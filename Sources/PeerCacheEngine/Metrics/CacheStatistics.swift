@@ -49,6 +49,13 @@ package final class CacheStatistics: Sendable {
         history.record(key.hash, source)
     }
 
+    /// Counts a stored value that a reader gets instead of a load's result, if it has expired.
+    func recordStaleRead(_ found: FoundValue) {
+        if found.ttl == .zero {
+            counters.add(.expiredHits)
+        }
+    }
+
     /// Makes a key that was read a candidate for the next audit, if this peer owns the key.
     package func sampleForAudit(_ hash: UInt64) {
         if let auditSampler, cluster.routing.isOwned(hash) {

@@ -15,11 +15,7 @@ struct ClientLayer {
         primaryBackup = PrimaryBackupCache(services: services, local: local, loader: loader, owner: owner)
 
         if let strictSupport = definition.strictSupport {
-            consistency = strictSupport.makeConsistency(
-                for: local.components,
-                keyLoader: loader.keyLoader,
-                fallbackLoader: loader.fallbackLoader
-            )
+            consistency = strictSupport.makeConsistency(for: local.components, keyLoader: loader.keyLoader)
         } else {
             consistency = primaryBackup
         }
