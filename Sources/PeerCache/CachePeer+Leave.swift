@@ -84,7 +84,8 @@ extension CachePeer {
             if routing.placement.isEmpty, routing.view?.potentialOwners.isEmpty == false {
                 return false
             }
-            return routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers
+            guard routing.myIndex == nil, voters.pendingHandoffCount == 0, !engine.replicator.isNeededByOthers else { return false }
+            return !hasAdoptedPlacement(after: routing)
         }
         func isDone() -> Bool {
             // Both checks must have seen the same members, or a change between them could end the handoff early.
@@ -106,6 +107,13 @@ extension CachePeer {
         }
         // Without a successor, as when the whole cluster stops, no handoff was possible, so only a last holder reports a loss.
         return isDone() || (!hasSuccessor() && !isLastHolder)
+    }
+
+    /// Whether the replicator, and perhaps the voters, already follow a placement that is newer than this routing. Their counts then say
+    /// nothing about it. In particular, they report no pending handoff under an empty placement.
+    private func hasAdoptedPlacement(after routing: Routing) -> Bool {
+        guard !cluster.isObserver, routing.view != nil else { return false }
+        return engine.replicator.state.withLock { $0.machine.digest } != routing.digest
     }
 
     /// Whether this peer has cache-only values, and no other member could own them. This is never true of a peer on a loopback address,

@@ -2,6 +2,7 @@ import PeerCacheTestTraits
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 
 /// Compares the loss that a leaving peer logs with what its successor lacks.
@@ -30,6 +31,21 @@ import Testing
             #expect(lostRows > Self.tolerance)
             #expect(totalError <= Self.tolerance)
             #expect(sessionError <= Self.tolerance)
+        }
+    }
+
+    /// The placement is empty for a moment if the last owner leaves before a joiner has its weight. The replicator adopts it first.
+    @Test func leaverStaysWhileAnEmptyPlacementIsBeingPublished() async throws {
+        try await DeployedPeer.duringDeploy { old, _ in
+            async let stop: Void = old.peer.stop()
+            try await ClusterClock.sleep(for: .seconds(2))
+            let routing = old.peer.cluster.routing
+            try #require(!routing.placement.isEmpty && routing.myIndex == nil)
+
+            old.peer.engine.replicator.handle(.placement(.empty, present: routing.reachableMembers, copies: [2, 3], voters: 0))
+            try await ClusterClock.sleep(for: .seconds(1))
+            #expect(!old.log.lines.contains { $0.contains("Cache peer has left") })
+            await stop
         }
     }
 
