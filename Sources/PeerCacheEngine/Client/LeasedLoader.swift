@@ -33,7 +33,7 @@ final class LeasedLoader: Sendable {
         }
         let depth = LoadContext.currentDepth + 1
         let stamp = cluster.makeStamp(above: .zero)
-        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, scope: .lease(lease.number), hash: key.hash)
+        let loadKey = LoadKey(bytes: key.bytes, scope: .lease(lease.number), hash: key.hash)
         var miss = SingleFlight.Miss(key: loadKey, lease: stamp, latestKnownStamp: stamp) { stamp in
             await self.run(loader, for: key, under: lease, stamp: stamp, depth: depth, rejecting: undecodable)
         }

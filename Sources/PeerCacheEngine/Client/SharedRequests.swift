@@ -86,12 +86,13 @@ package final class SharedRequests: Sendable {
         self.counters = counters
     }
 
-    /// Sends a read that may have to wait for a load.
+    /// Sends a read that may have to wait for a load. This is inlined, so that a remote hit pays for no further call.
+    @inline(__always)
     package func send(_ message: Message, to owner: PeerID, intent: ReadIntent, waiting policy: WaitPolicy) async -> Response {
         let count = directCount.add(1, ordering: .relaxed).newValue
         if count <= Self.directRequestsMax {
             defer { directCount.subtract(1, ordering: .relaxed) }
-            return await call(owner, message, intent: intent, waiting: policy)
+            return await call(owner, message, waiting: policy)
         }
         directCount.subtract(1, ordering: .relaxed)
         return await sendInGroup(message, to: owner, intent: intent, waiting: policy)
@@ -106,12 +107,27 @@ package final class SharedRequests: Sendable {
         }
     }
 
-    /// Sends a request, and repeats it if it has given up on a stalled owner that is only waiting for this process's own load.
-    private func call(_ owner: PeerID, _ message: Message, intent: ReadIntent, waiting policy: WaitPolicy) async -> Response {
+    @inline(__always)
+    private func call(_ owner: PeerID, _ message: Message, waiting policy: WaitPolicy) async -> Response {
+        let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, waiting: policy)
+        if case .value = response {
+            return response
+        }
+        return await repeatWhileLoadingHere(message, to: owner, after: response, waiting: policy)
+    }
+
+    /// Repeats a request that has given up on a stalled owner, if that owner is only waiting for this process's own load.
+    @inline(never)
+    private func repeatWhileLoadingHere(
+        _ message: Message,
+        to owner: PeerID,
+        after firstResponse: Response,
+        waiting policy: WaitPolicy
+    ) async -> Response {
+        var response = firstResponse
         var deadline = MonotonicTime.distantFuture
         var wasLoadingHere = false
         while true {
-            let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, waiting: policy)
             if case .load(let number, _, _) = response {
                 heldLeases.withLock { $0[message.key] = number }
             }
@@ -121,17 +137,9 @@ package final class SharedRequests: Sendable {
             deadline = min(deadline, now + cache.remoteLoadTimeout.timeSpan)
             // If the load has just ended, one more request finds its result.
             let isLoadingHere = heldLeases.withLock { $0[message.key] != nil }
-            guard !needsOwnersPool(intent), isLoadingHere || wasLoadingHere, now < deadline else { return response }
+            guard isLoadingHere || wasLoadingHere, now < deadline else { return response }
             wasLoadingHere = isLoadingHere
-        }
-    }
-
-    private func needsOwnersPool(_ intent: ReadIntent) -> Bool {
-        switch intent.requestedLoader(in: cache) {
-        case .owner, .callerIfOwnerCannot:
-            true
-        case .caller, .callersLoader:
-            cache.backingStoreThreads == .application
+            response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, waiting: policy)
         }
     }
 
@@ -156,7 +164,7 @@ package final class SharedRequests: Sendable {
             group.leaderSignal.notify()
         }
 
-        let response = await call(owner, message, intent: intent, waiting: policy)
+        let response = await call(owner, message, waiting: policy)
         endRequest(of: read)
         await share(response, with: group)
         return response

@@ -47,7 +47,7 @@ package final class FallbackLoader: Sendable {
             return .found(nil)
         }
         statistics.counters.add(.fallbackLoads)
-        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, hash: key.hash)
+        let loadKey = LoadKey(bytes: key.bytes, hash: key.hash)
         let depth = LoadContext.currentDepth
         let miss = localMiss(of: key, loadKey, freshness: intent.freshness) { stamp in
             await self.loadUnstored(key, by: loader, stamp: stamp, callerDepth: depth)
@@ -70,7 +70,7 @@ package final class FallbackLoader: Sendable {
     /// Grants one of the key's local callers a lease, and gives the others the result of its closure.
     private func shareAmongCallers(_ key: HashedKey) async throws -> ReadOutcome {
         statistics.counters.add(.fallbackLoads)
-        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, scope: .localCallers, hash: key.hash)
+        let loadKey = LoadKey(bytes: key.bytes, scope: .localCallers, hash: key.hash)
         var miss = localMiss(of: key, loadKey) { await self.waitForLeaseHolder(of: key, stamp: $0) }
         miss.runner = LoadRunner(.closure, on: .local)
 

@@ -129,7 +129,7 @@ package final class KeyLoader: Sendable {
     }
 
     private func loadKey(_ key: HashedKey, under placement: UInt64) -> LoadKey {
-        LoadKey(cache: cache.index.value, bytes: key.bytes, scope: .placement(placement), hash: key.hash)
+        LoadKey(bytes: key.bytes, scope: .placement(placement), hash: key.hash)
     }
 
     /// Returns the state of the load that a caller who knows `stamp` would join under the current placement.

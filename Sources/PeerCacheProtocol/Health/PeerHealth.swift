@@ -27,8 +27,6 @@ package enum PeerHealth: String, Sendable, CaseIterable {
         return time >= CallerOperation.fallbackDelay ? .disconnected : .healthy
     }
 
-    package var isDisconnected: Bool { self == .disconnected || self == .longDisconnected }
-
     /// Whether the peer answers the requests that need no loader.
     package var isAnswering: Bool { self == .healthy || self == .stalled }
 }

@@ -38,11 +38,7 @@ extension LoadCoalescer {
         loads[lease]?.waiters.contains { $0 != .ownLoader } ?? false
     }
 
-    /// Returns the lease that is granted to this waiter, or `nil` if no load is waiting for its result.
-    package func lease(of leaseholder: WaiterID) -> Stamp? {
-        grant(of: leaseholder)?.lease
-    }
-
+    /// Returns the lease that is granted to this waiter and its runner, or `nil` if no load is waiting for its result.
     package func grant(of leaseholder: WaiterID) -> (lease: Stamp, runner: LoadRunner)? {
         guard let holder = holder(leaseholder), let lease = leases[leaseholder] else { return nil }
         return (lease, holder.runner)
@@ -50,7 +46,7 @@ extension LoadCoalescer {
 
     /// Whether the holder's result would be of use to anyone else.
     package func isAwaited(_ leaseholder: WaiterID) -> Bool {
-        guard let lease = lease(of: leaseholder), let load = loads[lease] else { return false }
+        guard let lease = grant(of: leaseholder)?.lease, let load = loads[lease] else { return false }
         return load.continuesWithoutWaiters || !load.waiters.isEmpty
     }
 

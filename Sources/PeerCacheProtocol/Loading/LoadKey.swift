@@ -17,14 +17,12 @@ package struct LoadKey: Hashable, Sendable {
         case audit(ClockReading)
     }
 
-    package var cache: UInt16
     package var bytes: [UInt8]
     package var scope: Scope
     /// The key's hash, computed with its cache's secret.
     package var hash: UInt64
 
-    package init(cache: UInt16, bytes: [UInt8], scope: Scope = .local, hash: UInt64 = 0) {
-        self.cache = cache
+    package init(bytes: [UInt8], scope: Scope = .local, hash: UInt64 = 0) {
         self.bytes = bytes
         self.scope = scope
         self.hash = hash

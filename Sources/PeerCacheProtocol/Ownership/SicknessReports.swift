@@ -28,8 +28,8 @@ package struct SicknessReports: Sendable {
 
     /// Returns the duration that a voter reports to `peer`, or `nil` if it has nothing to report.
     package static func report(to peer: PeerID, sickMembers: SortedMap<PeerID, Sickness>, isOwner: (PeerID) -> Bool) -> TimeSpan? {
-        guard let sickness = sickMembers[peer], !sickness.symptom.isDisconnected else { return nil }
-        guard sickness.duration >= reportedDurationMin else { return nil }
+        guard let sickness = sickMembers[peer], sickness.duration >= reportedDurationMin else { return nil }
+        guard sickness.symptom != .disconnected, sickness.symptom != .longDisconnected else { return nil }
         let isAnotherOwnerSick = sickMembers.contains { other, otherSickness in
             other != peer && isOwner(other) && otherSickness.duration >= otherDurationMin
         }

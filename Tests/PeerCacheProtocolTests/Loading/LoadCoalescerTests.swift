@@ -6,7 +6,7 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct LoadCoalescerTests {
     var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2, waitersMax: 2)
     var effects: [LoadCoalescer.Effect] = []
-    let key = LoadKey(cache: 1, bytes: [7])
+    let key = LoadKey(bytes: [7])
 
     private func stamp(_ clock: UInt64) -> Stamp {
         Stamp(clock: ClockReading(rawValue: clock), origin: 1)
@@ -85,12 +85,12 @@ import PeerCacheTestTraits
     }
 
     @Test mutating func missIsRejectedAboveWaiterOrLoadLimit() {
-        let other = LoadKey(cache: 2, bytes: [7])
+        let other = LoadKey(bytes: [8])
         miss(1, lease: 7)
         miss(2, lease: 8)
         miss(3, lease: 9)  // This exceeds the limit of two waiters.
         miss(4, lease: 10, key: other)
-        miss(5, lease: 11, key: LoadKey(cache: 3, bytes: [7]))  // This exceeds the limit of two loads.
+        miss(5, lease: 11, key: LoadKey(bytes: [9]))  // This exceeds the limit of two loads.
         #expect(
             effects == [
                 .startLoader(key, lease: stamp(7)), .reject(3), .startLoader(other, lease: stamp(10)), .reject(5),
@@ -122,10 +122,10 @@ import PeerCacheTestTraits
         #expect(handle(.needsDataSource(lease: lease, ownLoader: nil)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 2)) == [])
         #expect(handle(.abandoned(waiter: 1)) == [.grant(3, lease: lease)])
-        #expect(coalescer.lease(of: 3) == lease)
-        #expect(coalescer.lease(of: 4) == nil)
+        #expect(coalescer.grant(of: 3)?.lease == lease)
+        #expect(coalescer.grant(of: 4)?.lease == nil)
         #expect(handle(.delivered(by: 3, waiter: 6)) == [])
-        #expect(coalescer.lease(of: 3) == nil)
+        #expect(coalescer.grant(of: 3)?.lease == nil)
         #expect(handle(.finished(lease: lease)) == [.resume([4, 5, 6], lease: lease)])
         #expect(coalescer.count == 0)
     }
@@ -148,7 +148,7 @@ import PeerCacheTestTraits
         #expect(handle(.needsDataSource(lease: lease, ownLoader: 99)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 1)) == [.cancelLoader(lease: lease)])
         #expect(coalescer.count == 0)
-        #expect(coalescer.lease(of: 1) == nil)
+        #expect(coalescer.grant(of: 1)?.lease == nil)
     }
 
     /// If the first caller has not delivered a value after half of the load timeout, the lease is also lent to a second caller. It is not
@@ -169,7 +169,7 @@ import PeerCacheTestTraits
         #expect(handle(.tick, at: .seconds(4)) == [])
         // The first result to be delivered wins.
         #expect(handle(.delivered(by: isWaiting ? 2 : 3, waiter: nil), at: .seconds(4)) == [])
-        #expect(coalescer.lease(of: 1) == nil)
+        #expect(coalescer.grant(of: 1)?.lease == nil)
         #expect(handle(.finished(lease: lease), at: .seconds(4)) == [.resume(isWaiting ? [3, 4] : [4], lease: lease)])
     }
 }

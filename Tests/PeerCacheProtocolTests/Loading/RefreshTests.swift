@@ -9,7 +9,7 @@ import PeerCacheTestTraits
     var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
     var effects: [LoadCoalescer.Effect] = []
     var now = Instant.zero
-    let key = LoadKey(cache: 1, bytes: [7], hash: 7)
+    let key = LoadKey(bytes: [7], hash: 7)
 
     private func stamp(_ clock: UInt64) -> Stamp {
         Stamp(clock: ClockReading(rawValue: clock), origin: 1)
@@ -106,7 +106,7 @@ import PeerCacheTestTraits
 
     @Test mutating func refreshesRespectLoadLimit() {
         for bytes in 1...3 {
-            refresh(lease: UInt64(bytes), key: LoadKey(cache: 2, bytes: [UInt8(bytes)]))
+            refresh(lease: UInt64(bytes), key: LoadKey(bytes: [UInt8(bytes)]))
         }
         #expect(coalescer.count == 2)
         #expect(effects.count == 2)
