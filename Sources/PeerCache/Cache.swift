@@ -313,7 +313,7 @@ extension Cache {
         let token = untyped.nearCache.nearToken(key.hash)
         // A load has its own timeout, so the call's deadline applies only without a loader.
         let deadline = untyped.descriptor.hasLoader ? .distantFuture : callDeadline
-        let found = try await Deadline.limit(to: deadline) { try await untyped.client.read(key) }
+        let found = try await Deadline.limit(to: deadline) { try await untyped.client.read(key, intent: .get) }
         guard let found else { return nil }
 
         if let value = value(of: found, key, token: token) {

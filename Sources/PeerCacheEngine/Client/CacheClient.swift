@@ -112,6 +112,7 @@ package final class CacheClient: Sendable {
         return found
     }
 
+    @inline(__always)
     private func outcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         if let nested = nestedBatchRead() {
             return try await nested.read(key, intent: intent)

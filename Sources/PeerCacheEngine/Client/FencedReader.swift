@@ -68,30 +68,47 @@ package final class FencedReader: Sendable {
 
     /// Reads a key. If the key has to be loaded, all of its readers share one load.
     func sharedOutcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
-        if !pendingRemovals.covers(key, of: cache) {
-            let fence = fences.invalidationFence(for: key)
-            var shared: ReadOutcome?
-            do {
-                shared = try await consistency.read(key, intent: intent)
-                if case .found(let found?) = shared, found.stamp == intent.undecodable {
+        guard !pendingRemovals.covers(key, of: cache) else { return try await bypassInvalidatedValue(of: key, intent: intent) }
+        let fence = fences.invalidationFence(for: key)
+        var shared: ReadOutcome?
+        do {
+            shared = try await consistency.read(key, intent: intent)
+            if case .found(let found?) = shared {
+                if found.stamp == intent.undecodable {
                     shared = try await readReplacement(of: found, key, intent: intent)
+                } else if !fences.isInvalidated(found, of: key, by: fence) {
+                    return .found(found)
                 }
-            } catch let error as EngineError where intent.canLoad(in: cache) {
-                return try await recover(from: error, key, intent: intent)
             }
-            let outcome: ReadOutcome
-            if let shared {
-                outcome = shared
-            } else {
-                outcome = try await loadUnserved(key, intent: intent)
-            }
-            guard let value = outcome.value, fences.isInvalidated(value, of: key, by: fence) else { return outcome }
-            if case .lease(let lease) = outcome {
-                leaseHolder.abandon(lease, of: key)
-            }
+        } catch let error as EngineError where intent.canLoad(in: cache) {
+            return try await recover(from: error, key, intent: intent)
         }
+        return try await completeMiss(of: key, after: shared, intent: intent, fence: fence)
+    }
 
-        // The cluster's value has been invalidated, so bypass it.
+    /// Completes a read that has found no usable value. This is not inlined, because every hit would then pay for its copies.
+    /// - Parameter shared: The cluster's answer, or `nil` if no peer has served the key.
+    @inline(never)
+    private func completeMiss(
+        of key: HashedKey,
+        after shared: ReadOutcome?,
+        intent: ReadIntent,
+        fence: InvalidationFence
+    ) async throws -> ReadOutcome {
+        let outcome: ReadOutcome
+        if let shared {
+            outcome = shared
+        } else {
+            outcome = try await loadUnserved(key, intent: intent)
+        }
+        guard let value = outcome.value, fences.isInvalidated(value, of: key, by: fence) else { return outcome }
+        if case .lease(let lease) = outcome {
+            leaseHolder.abandon(lease, of: key)
+        }
+        return try await bypassInvalidatedValue(of: key, intent: intent)
+    }
+
+    private func bypassInvalidatedValue(of key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         statistics.history.record(key.hash, .absent)
         return try await fallbackLoader.loadLocally(key, intent: intent)
     }

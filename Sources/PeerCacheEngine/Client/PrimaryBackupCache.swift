@@ -118,6 +118,7 @@ package final class PrimaryBackupCache: Consistency {
         return .done(outcome)
     }
 
+    @inline(__always)
     private func read(
         _ key: HashedKey,
         at owner: PeerID,
@@ -137,18 +138,19 @@ package final class PrimaryBackupCache: Consistency {
             // Even an owner without a loader can be waiting for another caller's `getOrLoad`.
             response = await requests.send(message, to: owner, intent: intent, waiting: policy)
         }
-        if case .unanswered(.timedOut) = response, canLoad, intent.freshness == .allWrites {
+        if intent.freshness == .allWrites, canLoad, case .unanswered(.timedOut) = response {
             if await mayLoadLocally(key, despite: owner) {
                 return .failed(.notAuthoritative)
             }
             let patientPolicy = readPolicy(intent, canLoad: false, deadline)
             response = await cluster.call(owner, message, timeout: RequestTimeout(deadline), waiting: patientPolicy)
         }
-        statistics.history.record(key.hash, ifMissed: response)
-        switch response {
-        case .value(var found, let nearNumber, _):
+        if case .value(var found, let nearNumber, _) = response {
             found.isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
             return .done(.found(found))
+        }
+        statistics.history.record(key.hash, ifMissed: response)
+        switch response {
         case .absent(_, _, let ttl):
             return .done(inputs.absentOutcome(ttl: ttl))
         case .load(let number, let old, let miss):
