@@ -92,7 +92,8 @@ extension Span {
         attributes["db.namespace"] = cluster
     }
 
-    func describe(_ operation: String, cache: String) {
+    func describe(_ operation: String, cache name: String) {
+        let cache = CacheName.base(of: name)
         operationName = cache.isEmpty ? operation : "\(operation) \(cache)"
         attributes["db.operation.name"] = operation
         if !cache.isEmpty {

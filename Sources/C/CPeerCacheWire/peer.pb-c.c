@@ -2647,7 +2647,7 @@ const ProtobufCMessageDescriptor peercache__caches__descriptor =
   (ProtobufCMessageInit) peercache__caches__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[17] =
+static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[19] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2853,20 +2853,44 @@ static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[17] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    97,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, shares_tier),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    98,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Peercache__Cache, n_fields),
+    offsetof(Peercache__Cache, fields),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__cache__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 8 },
   { 90, 10 },
-  { 0, 17 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor peercache__cache__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Cache),
-  17,
+  19,
   peercache__cache__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__cache__number_ranges,

@@ -84,6 +84,8 @@ package enum RequestKind: UInt32, Sendable {
     case publish = 91
     /// Asks for a tunnel to another member. The payload is that member's ID, and the response is a ticket.
     case openTunnel = 92
+    /// Removes a cache that no process uses any more. The payload is a ``RetirementStep``. The response is `conflict` if it is in use.
+    case retireCache = 93
 
     /// Whether the request's payload is an application value.
     package var carriesValue: Bool {
@@ -170,6 +172,8 @@ extension RequestKind: CustomStringConvertible {
             "take"
         case .publish:
             "publish"
+        case .retireCache:
+            "retireCache"
         case .openTunnel:
             "openTunnel"
         }

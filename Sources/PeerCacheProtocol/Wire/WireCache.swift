@@ -21,8 +21,11 @@ package struct WireCache: Hashable, Sendable {
     package var inputs: [[UInt8]] = []
     /// This is nil if the sender runs an older version, or has learned of the cache only from such peers.
     package var hostOptions: HostOptions?
+    /// The definitions of the types that the sender has seen in the cache's values.
+    package var fields: [TypeFields] = []
 
     package static let inputsMax = 32
+    package static let fieldsMax = 64
 
     package init(
         name: [UInt8],
@@ -44,6 +47,19 @@ package struct WireCache: Hashable, Sendable {
         self.isVersioned = isVersioned
         self.isRelayed = isRelayed
         self.replaces = replaces
+    }
+}
+
+/// Identifies how a process defines a type. Two releases differ if they have the same `type` with different `properties`.
+package struct TypeFields: Hashable, Sendable {
+    /// A hash of the type's name.
+    package let type: UInt64
+    /// A hash of the names of its stored properties.
+    package let properties: UInt64
+
+    package init(type: UInt64, properties: UInt64) {
+        self.type = type
+        self.properties = properties
     }
 }
 

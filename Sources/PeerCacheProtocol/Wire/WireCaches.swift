@@ -19,6 +19,7 @@ package enum WireCaches {
         message.fingerprint = cache.type
         message.replaces = arena.data(cache.replaces)
         (message.n_inputs, message.inputs) = arena.repeated(cache.inputs.map { arena.data($0) })
+        (message.n_fields, message.fields) = arena.repeated(cache.fields.flatMap { [$0.type, $0.properties] })
         message.copies = UInt32(clamping: cache.copies)
         message.acked_by = UInt32(clamping: cache.ackedBy)
         message.near_ms = cache.nearFor.milliseconds
@@ -30,7 +31,10 @@ package enum WireCaches {
             message.memory_max = options.memoryMax
             message.store_bytes = options.storeBytes
             message.source_lag_ms = options.sourceLag.milliseconds
-            message.bypasses_tier = options.bypassesTier ? 1 : 0
+            // An older peer would store a version under keys of its own, which other peers never invalidate.
+            let sharesTier = CacheName.isVersion(cache.name) && !options.bypassesTier
+            message.bypasses_tier = options.bypassesTier || sharesTier ? 1 : 0
+            message.shares_tier = sharesTier ? 1 : 0
             message.requires_tier = options.requiresTier ? 1 : 0
             message.stays_in_region = options.staysInRegion ? 1 : 0
         }
@@ -45,7 +49,7 @@ package enum WireCaches {
     }
 
     private static func decode(_ message: Peercache__Cache) throws(WireError) -> WireCache {
-        guard message.n_inputs <= WireCache.inputsMax else { throw .tooManyItems }
+        guard message.n_inputs <= WireCache.inputsMax, message.n_fields <= 2 * WireCache.fieldsMax else { throw .tooManyItems }
         var cache = WireCache(
             name: Array(try WireDecoder.cacheName(message.name)),
             type: message.fingerprint,
@@ -59,9 +63,11 @@ package enum WireCaches {
         )
         let inputs = UnsafeBufferPointer(start: message.inputs, count: message.n_inputs)
         cache.inputs = try inputs.map(WireDecoder.cacheName).map(Array.init)
+        let hashes = UnsafeBufferPointer(start: message.fields, count: message.n_fields)
+        cache.fields = stride(from: 1, to: hashes.count, by: 2).map { TypeFields(type: hashes[$0 - 1], properties: hashes[$0]) }
         if message.has_options != 0 {
             cache.hostOptions = HostOptions(
-                bypassesTier: message.bypasses_tier != 0,
+                bypassesTier: message.bypasses_tier != 0 && message.shares_tier == 0,
                 staysInRegion: message.stays_in_region != 0,
                 memoryMax: message.memory_max,
                 storeBytes: message.store_bytes

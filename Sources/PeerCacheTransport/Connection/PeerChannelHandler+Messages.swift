@@ -160,7 +160,7 @@ extension RequestKind {
             true
         case .lock, .unlock, .validate, .takeFromRateLimit:
             true
-        case .announceCaches, .compareEverywhere, .invalidateFromRegion, .invalidateBuckets:
+        case .announceCaches, .retireCache, .compareEverywhere, .invalidateFromRegion, .invalidateBuckets:
             true
         // An observer uses these to get and set values in strict caches.
         case .quorumRead, .quorumStore:

@@ -91,6 +91,7 @@ package enum Request: Sendable {
 
     /// Announces the ``WireCaches`` of the body. Returns `ok`.
     case announceCaches
+    case retireCache
     /// Returns the receiver's status for the admin page, as a JSON `body`.
     case status
     /// Sends the stamp of the sender's `Everywhere` value for comparison. Returns `everywhere`.

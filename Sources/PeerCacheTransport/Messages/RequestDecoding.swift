@@ -71,6 +71,8 @@ extension Request {
                 )
             case .compare:
                 .compare
+            case .retireCache:
+                .retireCache
             case .announceCaches:
                 .announceCaches
             case .status:

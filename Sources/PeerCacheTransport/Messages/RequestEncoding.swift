@@ -173,6 +173,8 @@ extension Request {
             wire.set(.allowsExpired, if: allowsExpired)
         case .compare:
             wire.kind = .compare
+        case .retireCache:
+            wire.kind = .retireCache
         case .announceCaches:
             wire.kind = .announceCaches
         case .status:

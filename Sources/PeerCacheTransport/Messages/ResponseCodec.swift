@@ -78,7 +78,7 @@ extension Response {
             return .everywhere(value, wire.stamp, schema: wire.schema)
         case .listKeys, .slotReport, .pull, .compare, .seal, .status, .lock, .takeFromRateLimit, .renewNear, .openTunnel:
             return .body(value)
-        case .clear, .removeTags, .reportReads, .announceCaches, .unlock, .validate:
+        case .clear, .removeTags, .reportReads, .announceCaches, .retireCache, .unlock, .validate:
             return .ok
         case .invalidateBuckets, .handOffDirtyBuckets, .publish:
             return .ok

@@ -49,7 +49,7 @@ import Testing
         Caches: caches 1/16*
         Cache: name 1/15, fingerprint 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, \
         replaces 60/15, inputs 61/15*, memory_max 90/8, has_options 91/12, store_bytes 92/8, bypasses_tier 93/12, stays_in_region 94/12, \
-        source_lag_ms 95/8, requires_tier 96/12
+        source_lag_ms 95/8, requires_tier 96/12, shares_tier 97/12, fields 98/9*
         TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
         NearRenewal: position 1/9, reads 2/16*, validation 130/16
         NearValidation: cache 1/15, keys 2/15, clocks 3/9*, origins 4/7*
@@ -116,7 +116,7 @@ import Testing
                 get 1, getMany 2, set 3, remove 4, apply 5, readClock 6, clearCache 7, inspect 8, claim 9, pull 10, compare 11, seal \
                 12, read 13, store 14, removeOlder 20, fill 21, look 24, change 25, keys 26, introduce 28, status 30, \
                 outdate 31, outdateBuckets 32, owe 33, setMany 34, everywhere 35, renewLease 50, noteReads 51, renewNear 52, \
-                removeTags 60, lock 80, unlock 81, validate 82, take 90, publish 91, openTunnel 92
+                removeTags 60, lock 80, unlock 81, validate 82, take 90, publish 91, openTunnel 92, retireCache 93
                 """
         )
         #expect(

@@ -472,10 +472,13 @@ struct  Peercache__Cache
   protobuf_c_boolean stays_in_region;
   uint64_t source_lag_ms;
   protobuf_c_boolean requires_tier;
+  protobuf_c_boolean shares_tier;
+  size_t n_fields;
+  uint64_t *fields;
 };
 #define PEERCACHE__CACHE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__cache__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL }
 
 
 struct  Peercache__TagRemovals
