@@ -52,6 +52,7 @@ extension ByteCache {
             return false
         }
         untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
+        untyped.otherVersions.queueInvalidation(of: [key.bytes])
         untyped.statistics.counters.add(.sets)
         untyped.operationDurations.record(.set, since: start)
         return true
@@ -88,6 +89,7 @@ extension ByteCache {
             switch owner.writeNow(KeyOwner.Write(content: content, versionedValue: current), to: key).step {
             case .replicate, .superseded:
                 untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
+                untyped.otherVersions.queueInvalidation(of: [key.bytes])
                 untyped.statistics.counters.add(content.isRemoval ? .removes : .sets)
                 untyped.operationDurations.record(.set, since: start)
                 return result
@@ -114,11 +116,11 @@ extension ByteCache {
         }
     }
 
-    /// The cache can gain a dependent during the write, so the caller must still start removing derived values afterwards.
+    /// The cache can gain a dependent or a version during the write, so the caller must still start removals in those afterwards.
     private func synchronousCache(writing key: [UInt8]) -> UntypedCache? {
         guard let untyped = synchronousCache(key) else { return nil }
         guard untyped.owner.backingStore == nil, !untyped.inputs.dependencyNode.hasDependents else { return nil }
-        return untyped
+        return untyped.otherVersions.node.hasOtherVersions ? nil : untyped
     }
 
     /// Returns the cache, or nil if the operation cannot be synchronous. For example, strict and versioned caches always give nil.

@@ -55,7 +55,7 @@ package struct ByteCache: Sendable {
     /// The time to live of values that are stored without one.
     package var defaultTTL: Duration?
     /// The underlying cache. It is looked up on every use, because registering a typed cache with the same name replaces it.
-    var cache: UntypedCache { caches[initialCache.name] ?? initialCache }
+    var cache: UntypedCache { caches.ownCache(named: initialCache.baseName) ?? initialCache }
 
     /// Creates a handle that does not use the near cache. `options.ttl` becomes the handle's default time to live. The other options are
     /// ignored if the cache is already registered.
@@ -64,7 +64,7 @@ package struct ByteCache: Sendable {
         options.nearFor = .zero
         caches = peer.engine.caches
         defaultTTL = options.ttl
-        initialCache = peer.register(name, options: options, types: .untyped, loader: nil)
+        initialCache = peer.register(caches.ownVersion(of: name), options: options, types: .untyped, loader: nil)
     }
 
     // MARK: Reading

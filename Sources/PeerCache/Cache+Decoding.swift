@@ -8,7 +8,9 @@ extension Cache {
     /// Decodes a value. If the codec throws, this counts and logs the error, and returns nil.
     func decode(_ bytes: ByteBuffer) -> Value? {
         do {
-            return try codec.decode(bytes)
+            let value = try codec.decode(bytes)
+            untyped.fields.sample(byteCount: bytes.readableBytes) { ValueSchema.definitions(in: value) }
+            return value
         } catch {
             untyped.statistics.recordDecodeFailure(error)
             return nil

@@ -26,12 +26,7 @@ extension Cache {
     public func invalidate(_ keys: [Key]) async {
         let deadline = untyped.cluster.removalDeadline
         let keys = keys.map(\.keyBytes)
-        // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
-        try? await untyped.invalidator.withLinkedCaches { invalidator in
-            _ = try await ConcurrentLoads(of: invalidator.cache).run(count: keys.count) { index in
-                await invalidator.invalidate(keys[index], until: deadline)
-            }
-        }
+        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(keys, until: deadline) }
     }
 
     /// Invalidates any sequence of keys, such as a set or a range. An argument that is itself a key is treated as one key.

@@ -17,7 +17,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     }
 
     /// The cache's name.
-    public var name: String { untyped.name }
+    public var name: String { untyped.baseName }
 
     // MARK: Reading
 

@@ -83,11 +83,17 @@ public struct CacheOptions: Sendable, Hashable {
     /// values that exist only in the cache, such as sessions. Otherwise users can appear logged out while an instance is down or starting.
     /// Unless the cache has a loader, this also makes misses and writes throw while the tier is down.
     public var throwsIfUnreachable: Bool
-    /// The name of the cache that this one replaces, during a deploy that changes a cache's name, value type or codec. Defaults to nil.
+    /// The version of the cache's values, such as `2` or ``Version/build``. Change it in a release that changes their type or content.
+    /// Defaults to nil, which is a version too.
+    ///
+    /// An instance reads only values of its own version, and every invalidation or write reaches all versions. A version's values are
+    /// discarded once no instance uses it, so they must be reloadable. See `docs/values.md, "Changing a type"`.
+    public var version: Version?
+    /// The former name of a cache that a release renames. Defaults to nil.
     ///
     /// While old and new instances run side by side, `invalidate` and `removeAll` on either cache apply to both caches. The new instances
     /// announce this link, so the old instances need no change. Values are not carried over, and both caches must have the same keys.
-    /// Remove the option in a later deploy. See `docs/values.md, "Changing a type or name"`.
+    /// The old cache is discarded once no instance uses it. See `docs/values.md, "Renaming a cache"`.
     public var replaces: String?
     /// Whether to compare a sample of recently read values with the data source, as in `.every(.seconds(10))`. A stale value is removed
     /// and reported. Audits need a loader. Defaults to `.off`, because loaders can be expensive.
@@ -120,6 +126,7 @@ public struct CacheOptions: Sendable, Hashable {
         keysAreSecret: Bool = false,
         ttlJitter: Double = 0,
         throwsIfUnreachable: Bool = false,
+        version: Version? = nil,
         replaces: String? = nil,
         dependsOn: [any NamedCache] = [],
         audit: Audit = .off,
@@ -144,6 +151,7 @@ public struct CacheOptions: Sendable, Hashable {
         self.keysAreSecret = keysAreSecret
         self.ttlJitter = ttlJitter
         self.throwsIfUnreachable = throwsIfUnreachable
+        self.version = version
         self.replaces = replaces
         self.audit = audit
         self.loadsOn = loadsOn
@@ -163,7 +171,8 @@ public struct CacheOptions: Sendable, Hashable {
 
     static let copiesMax = PlacementUpdater.copiesMax
 
-    func validate(cache: String) throws(PeerCacheError) {
+    func validate(cache name: String) throws(PeerCacheError) {
+        let cache = CacheName.base(of: name)
         let check = OptionCheck(cache: cache)
         try validateNames(cache: cache, check)
         try validateReplication(check)
@@ -187,6 +196,9 @@ public struct CacheOptions: Sendable, Hashable {
     private func validateNames(cache: String, _ check: OptionCheck) throws(PeerCacheError) {
         let nameBytes = cache.utf8.count
         try check(1...128 ~= nameBytes, "the name's length", "\(nameBytes) bytes", "use a name of 1...128 bytes of UTF-8")
+        if let version, let obstacle = obstacleToVersions(ofCache: cache) {
+            try check(false, "version", version, obstacle)
+        }
         if let replaces {
             let isValid = 1...128 ~= replaces.utf8.count && replaces != cache
             try check(isValid, "replaces", "\"\(replaces)\"", "use the cache's former name, and give this cache a new one")

@@ -24,7 +24,7 @@ extension CachePeer {
             },
             memberCount: view?.placed.count ?? 0,
             placementDigest: routing.digest,
-            caches: Dictionary(uniqueKeysWithValues: engine.caches.all.map { ($0.name, PeerSnapshot.Cache($0)) }),
+            caches: Dictionary(uniqueKeysWithValues: engine.caches.onePerName.map { ($0.baseName, PeerSnapshot.Cache($0)) }),
             storeBytes: memory.usedBytes,
             storeBytesMax: memory.limit,
             entries: memory.entries,

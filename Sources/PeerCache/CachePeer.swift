@@ -32,7 +32,8 @@ public final class CachePeer: Service, Sendable {
     /// Held while the application registers a cache.
     let registration = Lock(())
     /// The key type of each cache that the application has registered, by the cache's name.
-    package let keyTypes = Lock<[String: any CacheKey.Type]>([:])
+    let keyTypes = Lock<[String: any CacheKey.Type]>([:])
+    let fieldWatch = FieldWatch()
     let ignoredSettings = IgnoredSettingsLog()
     let refusedLoads = Lock(RefusedLoads())
     let makePeerID: @Sendable () -> PeerID
@@ -115,7 +116,7 @@ public final class CachePeer: Service, Sendable {
             }
         }
         let replicatesToRegions = !cluster.isObserver && !links.isEmpty
-        regions = replicatesToRegions ? Regions(links, cluster: cluster) : nil
+        regions = replicatesToRegions ? Regions(links, cluster: cluster, caches: caches) : nil
         everywhereValues = EverywhereValues(callers: callers)
         metrics = PeerMetrics(configuration, cluster: cluster, hotKeys: engine.hotKeys)
 
@@ -134,6 +135,7 @@ public final class CachePeer: Service, Sendable {
             caches: caches,
             links: engine.links,
             dependencies: engine.dependencies,
+            fieldWatch: fieldWatch,
             isObserver: cluster.isObserver,
             storeBytes: store.memory.limit
         ) { [weak self] name, options, types in
@@ -142,8 +144,12 @@ public final class CachePeer: Service, Sendable {
         let carrier = CacheCarrier(cluster: cluster, caches: caches) { [weak self] local, support in
             self?.makeCarriedCache(beside: local, support: support)
         }
+        let retirement = CacheRetirement(engine) { [weak self] forget in
+            self?.registration.withLock { _ in forget() }
+        }
         let plugins: [(any Plugin)?] = [
             hosting,
+            retirement,
             carrier,
             voters,
             VoterServer(voters: voters, callers: callers, hashKey: hashKey),
@@ -300,7 +306,8 @@ public final class CachePeer: Service, Sendable {
             local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)]
         )
         types.hasObjects = ValueType.hasObjects(Value.self)
-        let untyped = register(name, options: options, types: types, loader: loader)
+        types.version = options.version?.text(inRelease: configuration.release)
+        let untyped = registerOwnVersion(of: name, options: options, types: types, loader: loader)
         if untyped.descriptor.failure == nil {
             keyTypes.withLock { $0[name] = Key.self }
         }
@@ -316,6 +323,37 @@ public final class CachePeer: Service, Sendable {
         loader: (@Sendable (Key) async throws -> Value?)? = nil
     ) -> Cache<Key, Value> {
         cache(name, key: key, value: value, codec: .json, options: options, loader: loader)
+    }
+
+    /// Registers a cache whose loader returns a ``Loaded``, with the codec that a plain loader would get.
+    public func cache<Key: CacheKey, Value: Codable & Sendable>(
+        _ name: String,
+        key: Key.Type,
+        value: Value.Type,
+        options: CacheOptions = .init(),
+        loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
+    ) -> Cache<Key, Value> {
+        cache(name, key: key, value: value, codec: Self.defaultCodec(), options: options, loader: loader)
+    }
+
+    /// Registers a cache whose loader takes many keys at once, with the codec that a plain loader would get.
+    public func cache<Key: CacheKey, Value: Codable & Sendable>(
+        _ name: String,
+        key: Key.Type,
+        value: Value.Type,
+        options: CacheOptions = .init(),
+        batch: Int,
+        loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
+    ) -> Cache<Key, Value> {
+        cache(name, key: key, value: value, codec: Self.defaultCodec(), options: options, batch: batch, loader: loader)
+    }
+
+    private static func defaultCodec<Value: Codable & Sendable>() -> ValueCodec<Value> {
+        let rawCodecs: [Any] = [ValueCodec<[UInt8]>.bytes, ValueCodec<String>.utf8, ValueCodec<ByteBuffer>.buffer]
+        for case let codec as ValueCodec<Value> in rawCodecs {
+            return codec
+        }
+        return .json
     }
 
     /// Registers a cache that stores raw bytes.

@@ -131,6 +131,11 @@ public struct CachePeerConfiguration: Sendable {
     /// This is independent of ``minimumPeers``, which concerns only strict caches and change feeds.
     public var requiredPeers = 1
 
+    /// The name of this release, such as a commit or an image tag. Caches with ``CacheOptions/Version/build`` share values among the
+    /// instances that have the same name. Defaults to nil, which stands for the contents of the executable. Set it if templates or other
+    /// files can change while the executable stays the same, or if one release has several executables.
+    public var release: String?
+
     /// How long a strict cache waits for a lost quorum to return, 1 s...24 h. During the wait, reads and writes of the affected keys throw.
     /// After the wait, the cache resets those keys to empty. Reads can then be stale if the lost replicas are still running behind a
     /// network partition. Defaults to nil, which never resets.

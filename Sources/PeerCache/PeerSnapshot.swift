@@ -148,7 +148,7 @@ extension PeerSnapshot.Region {
 extension PeerSnapshot.Cache {
     init(_ cache: UntypedCache) {
         let counters = cache.statistics.counters
-        let usage = cache.entries.store.usage(of: cache.index)
+        let usage = cache.statistics.usage
         self.init(
             nearHits: counters.value(.nearHits),
             nearSamples: counters.value(.nearSamples),

@@ -168,7 +168,6 @@ package final class Engine: Sendable {
         writes.replication.tick()
         replicator.reportRecentReads()
         writes.journal.tick()
-        links.activateLinks()
         tagForwarder.tick()
         doubtClearer.tick()
         tickLocally()

@@ -28,12 +28,13 @@ public struct ResponseCache: Sendable {
 
     /// Creates a response cache and registers it with the peer.
     ///
-    /// Five options behave differently than in other caches:
+    /// Six options behave differently than in other caches:
     /// - `ttl` applies to responses that specify no lifetime. Such responses are served only to requests without `Cookie` or
     ///   `Authorization`. If `ttl` is nil, such responses are not cached, and the first one logs a warning.
     /// - `staleFor` is both the default and the maximum for `stale-while-revalidate` and `stale-if-error`.
     /// - `softTimeout` defaults to zero, so no client waits if a stale page is available.
     /// - `memoryMax` defaults to half of the peer's store, so that clients cannot evict other caches' entries by requesting many URLs.
+    /// - `version` defaults to `.build`, so that a release never serves the pages of another.
     /// - `ttlJitter` also shortens the lifetimes that responses specify.
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8. Caches with different options need different names.
@@ -60,6 +61,9 @@ public struct ResponseCache: Sendable {
         options.dependsOn += dependsOn
         if options.staleFor > .zero, options.softTimeout == nil {
             options.softTimeout = .zero
+        }
+        if options.version == nil, options.obstacleToVersions(ofCache: name) == nil {
+            options.version = .build
         }
         if options.memoryMax == nil {
             let halfOfStore = peer.snapshot().storeBytesMax / 2

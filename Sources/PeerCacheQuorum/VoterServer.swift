@@ -57,7 +57,8 @@ package struct VoterServer: Plugin {
             return nil
         }
         if let descriptor = cache?.descriptor {
-            guard descriptor.acceptsFingerprint(types: message.fingerprint), descriptor.quorumSizes == sizes else {
+            let hasUsableTypes = descriptor.acceptsFingerprint(types: message.fingerprint) || !involvesValue(message)
+            guard hasUsableTypes, descriptor.quorumSizes == sizes else {
                 reply.reject(.incompatible)
                 return nil
             }
@@ -70,6 +71,12 @@ package struct VoterServer: Plugin {
         let secret = cache?.descriptor.secret ?? hashKey.hashSecret(cache: String(decoding: message.cache, as: UTF8.self))
         cache?.statistics.counters.add(.served)
         return Ballot(reply: reply, cache: cache, hash: secret.hash(message.key), votes: votes, placement: placement)
+    }
+
+    /// A removal needs only stamps, so it can reach the voters of a release with other types.
+    private func involvesValue(_ message: IncomingMessage) -> Bool {
+        guard case .quorumRead(_, _, let value) = message.request else { return !Content(message.content).isRemoval }
+        return value != .none
     }
 
     /// Returns the response to send when this peer cannot vote, either because it has a different placement or because it is not ready.

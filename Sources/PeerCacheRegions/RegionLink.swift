@@ -249,7 +249,7 @@ package final class RegionLink: Sendable {
         var undelivered: Delivery?
         switch delivery {
         case .buckets(let buckets):
-            let isAcknowledged = await remote.invalidate(buckets)
+            let isAcknowledged = await remote.invalidate(buckets, of: caches.all)
             if !isAcknowledged {
                 undelivered = delivery
             }
@@ -270,15 +270,15 @@ package final class RegionLink: Sendable {
         let caches = caches.byIndex
         return await withTaskGroup(of: Outbox.Batch.self) { group in
             for clear in batch.clears {
-                guard let cache = caches[clear.cache] else { continue }
+                guard let cache = self.caches.descriptor(at: clear.cache) else { continue }
                 group.addTask {
                     let isCleared = await remote.clear(cache)
                     return Outbox.Batch(clears: isCleared ? [] : [clear])
                 }
             }
             for change in batch.changes {
-                guard let cache = caches[change.key.cache] else { continue }
                 group.addTask {
+                    guard let cache = caches[change.key.cache] else { return await self.sendForRetiredCache(change, remote) }
                     let response = await remote.invalidate(change.hashedKey, of: cache)
                     if response == .none {
                         return .init(changes: [change])
@@ -295,6 +295,14 @@ package final class RegionLink: Sendable {
                 rest.changes += failed.changes
             }
         }
+    }
+
+    /// Sends the change of a version that has been retired here, because it still concerns the versions in the other region.
+    /// - Returns: The change, unless it was acknowledged.
+    private func sendForRetiredCache(_ change: Outbox.Change, _ remote: RemoteRegion) async -> Outbox.Batch {
+        guard let cache = caches.descriptor(at: change.key.cache) else { return .init() }
+        let response = await remote.invalidate(change.hashedKey, of: cache, keeping: 0)
+        return response == .none ? .init(changes: [change]) : .init()
     }
 
     /// Records the outcome of a delivery, and queues its unacknowledged part again.

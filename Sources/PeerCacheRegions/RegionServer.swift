@@ -2,9 +2,9 @@ package import PeerCacheEngine
 
 /// Serves invalidations from other regions. It also takes over the unsent invalidations of a member that is leaving this region.
 package struct RegionServer: Plugin {
-    private let cluster: Cluster
-    private let caches: CacheRegistry
-    private let callers: RemoteCallers
+    let cluster: Cluster
+    let caches: CacheRegistry
+    let callers: RemoteCallers
     private let store: ByteStore
     private let coherence: NearCoherence
     /// The sending side, or `nil` if this peer does not send to other regions. Requests from other regions are served in either case.
@@ -29,7 +29,10 @@ package struct RegionServer: Plugin {
     package func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
         case .invalidateFromRegion(let digest, let seen):
-            if let request = callers.accept(message, isForOwner: false) {
+            let versions = versions(reachedBy: message)
+            if !versions.isEmpty {
+                invalidate(Array(message.key), inVersions: versions, message.reply)
+            } else if let request = callers.accept(message, isForOwner: false) {
                 invalidate(request, keeping: digest, seen: seen)
             }
         case .invalidateBuckets(let placement):
@@ -75,7 +78,7 @@ package struct RegionServer: Plugin {
             }
             // Store nothing if the request only checks for a conflict, or if this region may have a competing write.
             if content.isRemoval || wasWritten {
-                respond(reply, cache, key, at: seen, wasWritten: wasWritten)
+                reply.send(acknowledgement(cache, key, at: seen, wasWritten: wasWritten))
                 return
             }
         }
@@ -87,7 +90,7 @@ package struct RegionServer: Plugin {
                 write.content = content
                 write.versionedValue = VersionedValue(found: nil, latestKnownStamp: seen)
             }
-            await apply(write, to: key, of: cache, reply: reply, wasWritten: wasWritten)
+            reply.send(await apply(write, to: key, of: cache, wasWritten: wasWritten))
         }
     }
 
@@ -99,30 +102,24 @@ package struct RegionServer: Plugin {
             reply.send(.timedOut())
             return
         }
-        respond(reply, cache, key, at: stamp, wasWritten: wasWritten)
+        reply.send(acknowledgement(cache, key, at: stamp, wasWritten: wasWritten))
     }
 
-    private func apply(_ write: KeyOwner.Write, to key: HashedKey, of cache: UntypedCache, reply: Reply, wasWritten: Bool) async {
+    func apply(_ write: KeyOwner.Write, to key: HashedKey, of cache: UntypedCache, wasWritten: Bool) async -> Response {
         let stored = try? await cache.owner.write(write, to: key)
         cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
-        guard let stored else {
-            reply.send(.timedOut())
-            return
-        }
+        guard let stored else { return .timedOut() }
         switch stored.status {
         case .notOwner:
-            reply.send(cluster.notOwner)
+            return cluster.notOwner
         case .conflict:
-            reply.reject(.conflict)
+            return .rejected(.conflict)
         // The sender keeps no journal, so it must retry until a replica has the removal too.
         case .ok where write.content.isRemoval && !stored.isReplicated:
-            guard await cache.owner.removeAtReplicas(key, through: stored.stamp) else {
-                reply.send(.timedOut())
-                return
-            }
-            respond(reply, cache, key, at: stored.stamp, wasWritten: wasWritten)
+            guard await cache.owner.removeAtReplicas(key, through: stored.stamp) else { return .timedOut() }
+            return acknowledgement(cache, key, at: stored.stamp, wasWritten: wasWritten)
         default:
-            respond(reply, cache, key, at: stored.stamp, wasWritten: wasWritten)
+            return acknowledgement(cache, key, at: stored.stamp, wasWritten: wasWritten)
         }
     }
 
@@ -131,12 +128,9 @@ package struct RegionServer: Plugin {
     }
 
     /// - Parameter wasWritten: Whether this region may have had an unsent write of the key when the request arrived.
-    private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, wasWritten: Bool) {
-        guard cache.descriptor.options.sendsValuesToRegions else {
-            reply.send(.ok)
-            return
-        }
-        reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))
+    private func acknowledgement(_ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, wasWritten: Bool) -> Response {
+        guard cache.descriptor.options.sendsValuesToRegions else { return .ok }
+        return .invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache))
     }
 
     private func invalidateBuckets(_ request: IncomingMessage, under placement: UInt64) {
@@ -187,6 +181,10 @@ package struct RegionServer: Plugin {
         for bucket in buckets.buckets {
             store.dropStaleEntries(bucket, now: now) { reloadable[$0] == nil ? Stamp.zero : stamp }
             removeValues(in: bucket, of: cacheOnly, below: stamp)
+        }
+        // The sender's buckets do not say where a version keeps the same keys.
+        for cache in affected.values where cache.descriptor.isVersion {
+            cache.bulkRemover.clearLocally(upTo: stamp)
         }
         coherence.near.removeAll()
         coherence.invalidateAll()

@@ -17,10 +17,12 @@ package final class Regions: Plugin, WriteObserver {
     private let recent = Lock(RecentReplicatedWrites())
 
     private let cluster: Cluster
+    private let caches: CacheRegistry
 
-    package init(_ links: [RegionLink], cluster: Cluster) {
+    package init(_ links: [RegionLink], cluster: Cluster, caches: CacheRegistry) {
         self.links = links
         self.cluster = cluster
+        self.caches = caches
     }
 
     package func handle(_ event: PluginEvent) {
@@ -87,6 +89,11 @@ package final class Regions: Plugin, WriteObserver {
 
     package func removed(_ entries: RemovedEntries, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool) {
         guard crossesRegions(cache) else { return }
+        // The other regions apply the removal of this process's own version to all of theirs. A hosted version is otherwise emptied only
+        // because it is new here.
+        if cache.isVersion, cache.types.isHosted, !isRelayed, hasOwnVersion(of: cache) {
+            return
+        }
         // An observer sends its removals to every member. To avoid duplicates, only the owner of the first slot forwards them.
         if isRelayed, !cluster.routing.isOwned(Self.hashInFirstSlot) {
             return
@@ -100,6 +107,10 @@ package final class Regions: Plugin, WriteObserver {
                 link.cleared(cache.index, upTo: stamp)
             }
         }
+    }
+
+    private func hasOwnVersion(of cache: CacheDescriptor) -> Bool {
+        caches.versions(of: cache.baseName).contains { !$0.descriptor.types.isHosted }
     }
 
     /// Invalidates the buckets that a dead owner recently wrote, because the owner may have died before notifying the other regions. Every

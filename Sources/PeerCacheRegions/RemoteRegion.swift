@@ -33,10 +33,24 @@ struct RemoteRegion: Sendable {
         by content: Content = .tombstone()
     ) async -> RegionResponse {
         // Use the current value's digest, because only the last of several writes matters.
-        let valueDigest = cache.entries.storedValue(key).map(digest) ?? 0
+        // Equal bytes say nothing about another version's value.
+        let valueDigest = cache.descriptor.isVersion ? 0 : cache.entries.storedValue(key).map(digest) ?? 0
+        return await invalidate(key, of: cache.descriptor, keeping: valueDigest, seen: seen, by: content)
+    }
+
+    /// - Parameter valueDigest: The digest of the value that the other region may keep, or zero.
+    func invalidate(
+        _ key: HashedKey,
+        of cache: CacheDescriptor,
+        keeping valueDigest: UInt64,
+        seen: Stamp = .zero,
+        by content: Content = .tombstone()
+    ) async -> RegionResponse {
         let router = KeyRouter(cluster: cluster)
-        let message = cache.descriptor.message(.invalidateFromRegion(digest: valueDigest, expected: seen), key: key.bytes, content: content)
-        let result = try? await router.run(.write, key.hash) { step, routing, _ -> KeyRouter.Attempt<RegionResponse> in
+        let request = Request.invalidateFromRegion(digest: valueDigest, expected: seen)
+        let message = cache.messageToAllVersions(request, key: key.bytes, content: content)
+        let hash = key.bytes.withUnsafeBytes { cache.baseSecret.hash($0) }
+        let result = try? await router.run(.write, hash) { step, routing, _ -> KeyRouter.Attempt<RegionResponse> in
             guard case .send(let owner) = step else {
                 return .done(RegionResponse.none)
             }
@@ -59,22 +73,26 @@ struct RemoteRegion: Sendable {
     }
 
     /// Asks all members to drop their entries in the buckets, and returns whether all acknowledged it.
-    func invalidate(_ buckets: BucketSet) async -> Bool {
-        await untilMembersAgree { placement in
+    /// - Parameter caches: This region's caches. A key has another bucket in each version, so the caches with versions are cleared.
+    func invalidate(_ buckets: BucketSet, of caches: [UntypedCache]) async -> Bool {
+        for cache in caches where cache.descriptor.isVersion && crossesRegions(cache.descriptor) {
+            guard await clear(cache.descriptor) else { return false }
+        }
+        return await untilMembersAgree { placement in
             await cluster.broadcast(Message(.invalidateBuckets(placement: placement), body: buckets.bytes))
         }
     }
 
     /// Clears a cache in the other region, and returns whether all members acknowledged it.
-    func clear(_ cache: UntypedCache) async -> Bool {
-        _ = await cluster.broadcast(cache.descriptor.message(.readClock))
+    func clear(_ cache: CacheDescriptor) async -> Bool {
+        _ = await cluster.broadcast(cache.message(.readClock))
         // An old value can be newer than the first stamp, if its member's clock could not be read, or if it has just come from the tier.
         // The second round removes it.
         for _ in 0..<2 {
             let stamp = cluster.makeStamp(above: .zero)
             let isDone = await untilMembersAgree { placement in
                 let scope = RemovalScope(placement: placement, isFromRegion: true)
-                return await cluster.broadcast(cache.descriptor.message(.clear(upTo: stamp, scope)))
+                return await cluster.broadcast(cache.messageToAllVersions(.clear(upTo: stamp, scope)))
             }
             guard isDone else { return false }
         }

@@ -23,6 +23,7 @@ extension CachePeer {
     /// - Throws: `.invalidConfiguration` if a setting is invalid.
     public static func alone(clock: ManualClock? = nil, configure: (inout CachePeerConfiguration) -> Void = { _ in }) throws -> CachePeer {
         var configuration = CachePeerConfiguration(cluster: "test")
+        configuration.release = "test"
         configure(&configuration)
         configuration.role = .peer
         let clusterClock = clock.map { clock in

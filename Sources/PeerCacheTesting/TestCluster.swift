@@ -136,6 +136,8 @@ public final class TestCluster: Sendable {
         configuration.memory = .megabytes(16)
         configuration.failureDetection = .fast
         configuration.isolationTimeout = .zero
+        // Otherwise, the owners of a cache that follows the build would change whenever the tests do.
+        configuration.release = "test"
         configuration.leaveGrace = .milliseconds(20)
         configuration.logger.logLevel = .error
 

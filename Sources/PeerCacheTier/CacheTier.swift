@@ -12,7 +12,9 @@ package final class CacheTier: BackingStore {
     package init(_ tier: Tier, cache: String, index: CacheIndex) {
         self.tier = tier
         self.index = index
-        keyFormat = TierKeyFormat(cluster: tier.cluster.name, cache: cache)
+        // All versions share their keys, so a removal also reaches the records of a version that no peer knows at the moment. A record's
+        // fingerprint tells to which version it belongs.
+        keyFormat = TierKeyFormat(cluster: tier.cluster.name, cache: CacheName.base(of: cache))
         registeredAt = tier.cluster.makeStamp(above: .zero)
     }
 
@@ -117,7 +119,7 @@ package final class CacheTier: BackingStore {
         }
 
         let now = tier.cluster.time
-        let lacksFingerprint = typeFingerprint == 0 && cache.types.isVersioned
+        let lacksFingerprint = typeFingerprint == 0 && (cache.types.isVersioned || cache.isVersion)
         let hasCompatibleTypes = cache.acceptsFingerprint(types: typeFingerprint) && !lacksFingerprint
         guard hasCompatibleTypes, value.count <= tier.cluster.valueBytesMax else {
             statistics.counters.add(.tierMisses)

@@ -42,6 +42,19 @@ import Testing
         }
     }
 
+    @Test func eachReleaseServesItsOwnPagesAndRemovesThoseOfBoth() async throws {
+        try await withTestCluster(2, configure: { $0.release = $0.identity.name }) { cluster in
+            let caches = cluster.peers.map { ResponseCache($0, options: .init(nearFor: .zero)) }
+            try await cluster.settle()
+            for generated in ["1", "2"] {
+                #expect(try await versions(in: caches[0], generating: "old \(generated)") == ["old 1"])
+                #expect(try await versions(in: caches[1], generating: "new \(generated)") == ["new 1"])
+            }
+            await changeAll(in: caches[0])
+            #expect(try await versions(in: caches[1], generating: "new 3") == ["new 3"])
+        }
+    }
+
     @Test func pageIsRemovedAlthoughItsOwnerIsUnresponsive() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let caches = cluster.peers.map { ResponseCache($0) }

@@ -48,10 +48,14 @@ import PeerCacheTestTraits
         let us: TestCluster
         let rows: Rows
         let options: CacheOptions
+        /// The versions of the two peers in each region.
+        let versions: [String: [CacheOptions.Version?]]
 
         func cache(_ peer: CachePeer) -> Cache<Int, String> {
             let region = peer.configuration.identity.region
             let rows = rows
+            var options = options
+            options.version = versions[region]?[peer.configuration.identity.name == "peer 1" ? 0 : 1]
             return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0, in: region) }
         }
 
@@ -87,6 +91,7 @@ import PeerCacheTestTraits
     private func withRegions(
         _ options: CacheOptions = CacheOptions(),
         isolationTimeout: Duration = .zero,
+        versions: [String: [CacheOptions.Version?]] = [:],
         _ body: (Regions) async throws -> Void
     ) async throws {
         let seeds = ["eu": Seeds(), "us": Seeds()]
@@ -104,7 +109,7 @@ import PeerCacheTestTraits
             eu.clock.advance(by: .seconds(300))
             try await withTestCluster(2, configure: configure("us")) { us in
                 seeds["us"]?.addresses.withLock { $0 = us.peers.compactMap(\.address) }
-                let regions = Regions(eu: eu, us: us, rows: rows, options: options)
+                let regions = Regions(eu: eu, us: us, rows: rows, options: options, versions: versions)
                 for cluster in [eu, us] {
                     _ = regions.caches(cluster)
                 }
@@ -115,6 +120,50 @@ import PeerCacheTestTraits
                 }
                 try await body(regions)
             }
+        }
+    }
+
+    @Test(arguments: [[nil, nil], [1, 2], [nil, 3]] as [[CacheOptions.Version?]])
+    func changesReachVersionsThatOnlyOneRegionKnows(usVersions: [CacheOptions.Version?]) async throws {
+        let keys = 0..<12
+        try await withRegions(CacheOptions(nearFor: .zero, sourceLag: .zero), versions: ["eu": [4, 5], "us": usVersions]) { regions in
+            for (source, target) in [(regions.eu, regions.us), (regions.us, regions.eu)] {
+                let writer = regions.caches(source)[0]
+                func expectChange(to value: String, by change: () async throws -> Void) async throws {
+                    regions.rows.write(value, to: keys)
+                    try await change()
+                    try await regions.expect(target, keys, value)
+                }
+                try await expectChange(to: "cleared") { await writer.invalidateAll() }
+                try await expectChange(to: "invalidated") { await writer.invalidate(Array(keys)) }
+                try await expectChange(to: "dirty") { source.peers[0].regions?.links.first?.markDirty(.all) }
+
+                // Earlier invalidations must have ended, or they could remove the tagged values too.
+                try await ClusterClock.sleep(for: .seconds(5))
+                for (key, cache) in regions.caches(target).enumerated() {
+                    _ = try await cache.getOrLoad(100 + key) { _ in Loaded("tagged", tags: ["t"]) }
+                }
+                await writer.invalidate(tagged: "t")
+                try await regions.expect(target, 100..<102, nil)
+            }
+        }
+    }
+
+    @Test func queuedInvalidationOutlastsItsVersion() async throws {
+        try await withRegions(CacheOptions(nearFor: .zero, sourceLag: .zero), versions: ["eu": [4, 4], "us": [1, 1]]) { regions in
+            regions.rows.write("old", to: 0..<1)
+            try await regions.expect(regions.us, 0..<1, "old")
+            let peer = regions.eu.peers[0]
+            let name = CacheName.version(3, of: "c")
+            let retired = peer.register(name, options: CacheOptions(), types: .hosted(fingerprint: 1, isVersioned: false), loader: nil)
+            try await eventually("the version is retired") { peer.engine.caches[name] == nil }
+
+            regions.rows.write("new", to: 0..<1)
+            let key = retired.descriptor.key(Int(0).keyBytes)
+            let link = try #require(peer.regions?.links.first)
+            link.willStore(OwnedKey(key, of: retired.descriptor), hash: key.hash, peer.cluster.makeStamp(above: .zero))
+            link.stored(OwnedKey(key, of: retired.descriptor))
+            try await regions.expect(regions.us, 0..<1, "new")
         }
     }
 

@@ -53,7 +53,7 @@ private struct PeerAdminSource: AdminDataSource {
     let peer: CachePeer
 
     var isReady: Bool { peer.readiness.isReady }
-    var cacheNames: [String] { peer.engine.caches.all.map(\.name) }
+    var cacheNames: [String] { peer.engine.caches.onePerName.map(\.baseName) }
 
     func metrics() -> (contentType: String, body: ByteBuffer) {
         (MetricsPage.contentType, MetricsPage.text(peer.statistics))
@@ -64,11 +64,11 @@ private struct PeerAdminSource: AdminDataSource {
     }
 
     func keysAreSecret(in cache: String) -> Bool {
-        peer.engine.caches[cache]?.descriptor.keysAreSecret == true
+        peer.engine.caches.versions(of: cache).contains { $0.descriptor.keysAreSecret }
     }
 
     func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
-        guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
+        guard let cache = peer.engine.caches.onePerName.first(where: { $0.baseName == name }) else { throw .unknownCache }
         let bytes = cache.storesPages ? PageKey.bytes(ofTyped: key) : key
         guard bytes.count <= WireLimits.keyBytesMax else {
             throw KeyLookupError(message: "The key exceeds \(WireLimits.keyBytesMax) bytes.")

@@ -3,6 +3,7 @@ internal import PeerCacheEngine
 
 /// A sample of one cache's counters and latency histograms. ``RecentStatistics`` subtracts two samples to get the activity between them.
 struct CacheSample: Sendable {
+    let name: String
     let isLibraryCache: Bool
     var nearHits: UInt64
     var ownHits: UInt64
@@ -22,6 +23,7 @@ struct CacheSample: Sendable {
     var loadTime: TotalTime
 
     init(_ cache: UntypedCache) {
+        name = cache.baseName
         isLibraryCache = LibraryCaches.contains(cache.name)
         let counters = cache.statistics.counters
         nearHits = counters.value(.nearHits)
@@ -33,7 +35,7 @@ struct CacheSample: Sendable {
         sets = counters.value(.sets)
         removes = counters.value(.removes)
         misses = counters.misses
-        evictions = UInt64(max(0, cache.entries.store.evictions(of: cache.index)))
+        evictions = cache.statistics.evictions
 
         let readDurations = cache.statistics.metrics.operations.reading(.get)
         readHistogram = readDurations.counts

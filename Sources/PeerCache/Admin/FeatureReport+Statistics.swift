@@ -10,7 +10,7 @@ extension FeatureReport {
             metrics[metric.name] = metric.values(since: before)
         }
         let dependencies = stats.caches.flatMap { cache in
-            cache.declaredInputs.map { Dependency(cache: cache.name, input: $0) }
+            cache.declaredInputs.map { Dependency(cache: cache.baseName, input: CacheName.base(of: $0)) }
         }
         self.init(metrics: metrics, dependencies: dependencies)
     }

@@ -18,7 +18,7 @@ extension PeerStatus.Cache {
         slowerThanLoaderFor: TimeSpan?
     ) {
         let delta = totals.since(before)
-        let usage = cache.entries.store.usage(of: cache.index)
+        let usage = cache.statistics.usage
         let options = cache.descriptor.options
         let hasLoader = cache.descriptor.hasLoader || totals.loads > 0
         let looksCacheOnly = cache.descriptor.keysAreSecret || options.ackedBy > 1
@@ -39,7 +39,7 @@ extension PeerStatus.Cache {
         )
 
         self.init(
-            name: cache.name,
+            name: cache.baseName,
             isStrict: options.quorumSizes != nil,
             copies: options.copies,
             near: delta.nearHits,

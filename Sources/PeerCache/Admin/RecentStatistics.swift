@@ -32,10 +32,12 @@ final class RecentStatistics: Sendable {
 
         /// Returns each cache's activity between `earlier` and this sample. If a cache is missing from `earlier`, its totals are used.
         func deltas(since earlier: Sample?) -> [CacheSample] {
-            let before = earlier?.caches ?? []
-            return caches.enumerated().map { index, totals in
-                totals.since(index < before.count ? before[index] : nil)
-            }
+            let before = earlier?.cachesByName ?? [:]
+            return caches.map { $0.since(before[$0.name]) }
+        }
+
+        var cachesByName: [String: CacheSample] {
+            Dictionary(uniqueKeysWithValues: caches.map { ($0.name, $0) })
         }
     }
 
@@ -43,10 +45,10 @@ final class RecentStatistics: Sendable {
         var samples: [Sample] = []
         var readTrend: [UInt64] = []
         var loadTrend: [UInt64] = []
-        /// When each cache's loads began to fail, by cache index. An entry is removed after ten seconds in which all loads succeed.
-        var failingSince: [Int: MonotonicTime] = [:]
-        /// The time at which each cache's reads became slower than its loads, by cache index. The comparison uses one-minute averages.
-        var slowerThanLoaderSince: [Int: MonotonicTime] = [:]
+        /// When each cache's loads began to fail, by name. An entry is removed after ten seconds in which all loads succeed.
+        var failingSince: [String: MonotonicTime] = [:]
+        /// The time at which each cache's reads became slower than its loads, by name. The comparison uses one-minute averages.
+        var slowerThanLoaderSince: [String: MonotonicTime] = [:]
         var startedAt: MonotonicTime?
         /// The current placement digest, and when it was first seen.
         var digest: (value: UInt64, since: MonotonicTime)?
@@ -61,21 +63,21 @@ final class RecentStatistics: Sendable {
             readTrend = readTrend.suffix(PeerStatus.trendMax)
             loadTrend = loadTrend.suffix(PeerStatus.trendMax)
 
-            for (index, delta) in deltas.enumerated() where delta.loads > 0 {
+            for delta in deltas where delta.loads > 0 {
                 if delta.loadErrors == 0 {
-                    failingSince[index] = nil
-                } else if failingSince[index] == nil {
-                    failingSince[index] = last.takenAt
+                    failingSince[delta.name] = nil
+                } else if failingSince[delta.name] == nil {
+                    failingSince[delta.name] = last.takenAt
                 }
             }
         }
 
         mutating func trackSlowCaches(from first: Sample, to sample: Sample) {
-            for (index, delta) in sample.deltas(since: first).enumerated() {
+            for delta in sample.deltas(since: first) {
                 if !delta.isSlowerThanLoader {
-                    slowerThanLoaderSince[index] = nil
-                } else if slowerThanLoaderSince[index] == nil {
-                    slowerThanLoaderSince[index] = sample.takenAt
+                    slowerThanLoaderSince[delta.name] = nil
+                } else if slowerThanLoaderSince[delta.name] == nil {
+                    slowerThanLoaderSince[delta.name] = sample.takenAt
                 }
             }
         }
@@ -185,13 +187,14 @@ final class RecentStatistics: Sendable {
         let record = routing.view?.member(routing.me)?.record
         let memory = stats.memory
         let slots = stats.slots
-        let caches = stats.caches.enumerated().map { index, cache in
+        let earlierTotals = before?.cachesByName ?? [:]
+        let caches = zip(stats.caches, now.caches).map { cache, totals in
             PeerStatus.Cache(
                 cache,
-                now.caches[index],
-                since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
-                failingFor: history.failingSince[index].map { time(since: $0) },
-                slowerThanLoaderFor: history.slowerThanLoaderSince[index].map { time(since: $0) }
+                totals,
+                since: earlierTotals[cache.baseName],
+                failingFor: history.failingSince[cache.baseName].map { time(since: $0) },
+                slowerThanLoaderFor: history.slowerThanLoaderSince[cache.baseName].map { time(since: $0) }
             )
         }
         let selected = Self.mostRead(caches)
@@ -259,7 +262,7 @@ final class RecentStatistics: Sendable {
             guard reads >= Self.hotKeyReadsMin else { return nil }
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.descriptor.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
-                cache: cache.name,
+                cache: cache.baseName,
                 key: Self.describe(key: key.bytes, of: cache.descriptor.types),
                 share: fraction,
                 readsPerSecond: reads / seconds

@@ -34,6 +34,7 @@ extension CachePeer {
         if let shortage = cluster.peerShortage {
             observations[.clusterSize] = .peerShortage(shortage, address: address(of: cluster.me))
         }
+        observations[.valueFields] = .differingFields(in: fieldWatch.differingCaches(in: engine.caches), address: address(of: cluster.me))
         // An observer owns no keys, so it has neither a lease nor takeovers.
         guard !isObserver else { return observations }
 

@@ -33,6 +33,8 @@ enum ConditionLog {
             "Fewer members than `requiredPeers`, so sessions and claims fail; start more instances, or check the peer port and `discovery`"
         case .tier:
             nil
+        case .valueFields:
+            "Another release defines a cache's values with different fields, so reads may return its values; change the cache's `version`"
         case .loads:
             "Peer has failing or slow loads while other peers' loads succeed; check its database connection, pool and release"
         }
@@ -54,6 +56,8 @@ enum ConditionLog {
             "The cluster has reached `requiredPeers`"
         case .tier:
             nil
+        case .valueFields:
+            "The cached values of the release with different fields are gone"
         case .loads:
             "Peer's loads no longer differ from those of other peers"
         }

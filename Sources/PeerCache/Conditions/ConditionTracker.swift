@@ -14,6 +14,7 @@ struct ConditionTracker: Sendable {
         case discovery
         case clusterSize
         case tier
+        case valueFields
         case peer(PeerID)
         /// The loads that run on a peer, which may be this one.
         case loads(PeerID)
@@ -22,7 +23,7 @@ struct ConditionTracker: Sendable {
             switch self {
             case .peer(let id), .loads(let id):
                 id
-            case .process, .lease, .takeover, .discovery, .clusterSize, .tier:
+            case .process, .lease, .takeover, .discovery, .clusterSize, .tier, .valueFields:
                 nil
             }
         }

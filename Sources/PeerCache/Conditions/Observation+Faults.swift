@@ -79,6 +79,12 @@ extension ConditionTracker.Observation {
         return Self(condition: condition, persistence: missingPeerPersistence, repeatsWarning: true)
     }
 
+    static func differingFields(in caches: [String], address: @autoclosure () -> String) -> Self? {
+        guard !caches.isEmpty else { return nil }
+        let reason = "another release has different fields in the values of \(caches.joined(separator: ", "))"
+        return Self(condition: Condition(.differingFields, addresses: [address()], reason: reason), persistence: .zero)
+    }
+
     static func tierOutage(address: String) -> Self {
         Self(condition: Condition(.tierOutage, addresses: [address], reason: "the tier is unavailable"))
     }

@@ -23,8 +23,10 @@ extension LockedKeys {
             entry.version = VersionedValue.overwriteStamp
         }
         let isAcknowledged = try await PeerCacheError.converting {
-            try await cache.derivedValues.changing(.keys([key.hash]), until: lock.deadline) {
-                try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
+            try await cache.otherVersions.invalidating([bytes]) {
+                try await cache.derivedValues.changing(.keys([key.hash]), until: lock.deadline) {
+                    try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
+                }
             }
         }
         guard isAcknowledged else {

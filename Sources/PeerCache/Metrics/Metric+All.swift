@@ -81,13 +81,13 @@ extension Metric {
             }
         ),
         perCache("cache_bytes", .gauge, "Bytes used by a cache in this peer's store, including overhead") {
-            .gauge(Double($0.entries.store.usage(of: $0.index).bytes))
+            .gauge(Double($0.statistics.usage.bytes))
         },
         perCache("cache_evictions_total", .counter, "Entries of a cache that this peer evicted because memory was full") {
-            .count(UInt64($0.entries.store.evictions(of: $0.index)))
+            .count($0.statistics.evictions)
         },
         perCache("cache_entries", .gauge, "Entries of a cache in this peer's store") {
-            .gauge(Double($0.entries.store.usage(of: $0.index).entries))
+            .gauge(Double($0.statistics.usage.entries))
         },
     ]
 

@@ -15,6 +15,7 @@ final class PeerMetrics: Sendable {
     /// Admits each piece of advice once, by its title.
     let adviceLog = LogThrottle<String>()
     let collector: ClusterCollector
+    private let metricsByCache = Lock<[String: CacheMetrics]>([:])
     let adminServer = Lock<AdminServer?>(nil)
 
     init(_ configuration: CachePeerConfiguration, cluster: Cluster, hotKeys: HotKeys) {
@@ -37,12 +38,19 @@ final class PeerMetrics: Sendable {
         redisPorts.sample()
     }
 
-    func makeCacheMetrics(_ name: String) -> CacheMetrics {
-        let labels = labels.adding("cache", name)
+    /// Returns the metrics of a cache's base name, and creates them if it is new.
+    func cacheMetrics(_ name: String) -> CacheMetrics {
+        let baseName = CacheName.base(of: name)
+        let labels = labels.adding("cache", baseName)
         reporter?.register(labels)
-        return CacheMetrics(
-            labels: labels,
-            loadTimer: factory.map { Timer(label: Metric.prefix + Metric.loadDuration, dimensions: labels.pairs, factory: $0) }
-        )
+        return metricsByCache.withLock { metricsByCache in
+            if let known = metricsByCache[baseName] {
+                return known
+            }
+            let loadTimer = factory.map { Timer(label: Metric.prefix + Metric.loadDuration, dimensions: labels.pairs, factory: $0) }
+            let metrics = CacheMetrics(labels: labels, loadTimer: loadTimer)
+            metricsByCache[baseName] = metrics
+            return metrics
+        }
     }
 }

@@ -9,6 +9,7 @@ struct PeerStatistics: Sendable {
     let labels: MetricLabels
     let routing: Routing
     let unreadyReasons: UnreadyReasons
+    /// One version of each cache. Its statistics include those of the others.
     let caches: [UntypedCache]
     let memory: StoreStatistics
     let missRatioEstimate: MissRatioEstimate
@@ -45,7 +46,7 @@ extension CachePeer {
             labels: metrics.labels,
             routing: cluster.routing,
             unreadyReasons: unreadyReasons,
-            caches: engine.caches.all,
+            caches: engine.caches.onePerName,
             memory: memory,
             missRatioEstimate: engine.store.missRatioEstimate(memory),
             slots: engine.replicator.counts,

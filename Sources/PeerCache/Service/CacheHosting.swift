@@ -7,6 +7,7 @@ struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
     let dependencies: DependencyGraph
+    let fieldWatch: FieldWatch
     let isObserver: Bool
     /// The configured size of this peer's store.
     let storeBytes: Int
@@ -15,12 +16,12 @@ struct CacheHosting: Plugin {
 
     /// Announces caches on a connection.
     private static func announce(_ known: [WireCache], to connection: PeerConnection) {
-        // Observers store no values, but their writes must remove derived values. The names of the inputs need smaller batches.
-        let independent = known.filter { $0.inputs.isEmpty && connection.role == .peer }
-        let dependent = known.filter { !$0.inputs.isEmpty }
-        let independentBatches = independent.slices(of: WireCaches.countMax)
-        let dependentBatches = dependent.slices(of: WireCaches.countMax / WireCache.inputsMax)
-        for batch in independentBatches + dependentBatches {
+        // The names of inputs and the hashes of fields need smaller batches.
+        let small = known.filter { $0.inputs.isEmpty && $0.fields.isEmpty }
+        let large = known.filter { !$0.inputs.isEmpty || !$0.fields.isEmpty }
+        let smallBatches = small.slices(of: WireCaches.countMax)
+        let largeBatches = large.slices(of: WireCaches.countMax / WireCache.inputsMax)
+        for batch in smallBatches + largeBatches {
             connection.post(Message(.announceCaches, body: WireCaches.bytes(batch)))
         }
     }
@@ -31,8 +32,19 @@ struct CacheHosting: Plugin {
         }
     }
 
+    /// Tells the observers about a cache and those that are linked to it. They may not have needed to know any of them so far.
+    static func announceLinkedCaches(of cache: UntypedCache) {
+        let linked = cache.invalidator.links.caches(linkedTo: cache.descriptor)
+        guard !linked.isEmpty else { return }
+        let announced = ([cache] + linked).filter(\.descriptor.isAnnounced).map { WireCache($0) }
+        for connection in cache.cluster.directory.observers() {
+            announce(announced, to: connection)
+        }
+    }
+
     private static func broadcast(_ cache: WireCache, in cluster: Cluster) {
-        for connection in cluster.directory.all() + cluster.directory.observers() {
+        let observers = cache.concernsObservers ? cluster.directory.observers() : []
+        for connection in cluster.directory.all() + observers {
             announce([cache], to: connection)
         }
     }
@@ -40,7 +52,7 @@ struct CacheHosting: Plugin {
     /// Registers a cache that another peer has announced, and returns it if it or its options are new to this peer.
     func host(_ cache: WireCache) -> UntypedCache? {
         let types = CacheTypes.hosted(fingerprint: cache.type, isVersioned: cache.isVersioned, options: cache.hostOptions)
-        guard let name = String(validating: cache.name, as: UTF8.self), !isObserver || !cache.inputs.isEmpty else { return nil }
+        guard let name = String(validating: cache.name, as: UTF8.self) else { return nil }
         var options = CacheOptions(
             copies: cache.copies,
             ackedBy: cache.ackedBy,
@@ -62,7 +74,21 @@ struct CacheHosting: Plugin {
     }
 
     func handle(_ event: PluginEvent) {
-        guard case .connectionOpened(let connection) = event else { return }
+        switch event {
+        case .connectionOpened(let connection):
+            announceAllCaches(to: connection)
+        case .connectionClosed(let connection):
+            caches.announcements.closed(connection)
+        case .tick:
+            for cache in caches.all where cache.fields.takeChange() {
+                Self.announce(cache)
+            }
+        default:
+            break
+        }
+    }
+
+    private func announceAllCaches(to connection: PeerConnection) {
         // Observers do not pass on what they were told, because a dependency that the application has removed would never be forgotten.
         let announced = caches.all.filter { cache in
             let wouldRelayAsObserver = isObserver && cache.descriptor.types.isHosted
@@ -77,6 +103,10 @@ struct CacheHosting: Plugin {
         }
         // An observer may never connect to the peer that has declared a dependency, so it is told all known inputs.
         let inputs = dependencies.allInputs(of: cache.name)
+        guard !inputs.isEmpty else {
+            let announcement = WireCache(cache)
+            return announcement.concernsObservers || cache.otherVersions.node.isLinked ? [announcement] : []
+        }
         return inputs.slices(of: WireCache.inputsMax).map { WireCache(cache, inputs: Array($0)) }
     }
 
@@ -94,16 +124,23 @@ struct CacheHosting: Plugin {
     }
 
     private func handleAnnouncement(of cache: WireCache, from connection: PeerConnection) {
+        guard let name = String(validating: cache.name, as: UTF8.self) else { return }
+        caches.announcements.record(cache, named: name, from: connection)
         let isNewlyHosted = host(cache) != nil
         linkToReplacedCache(cache)
         guard let known = registeredCache(for: cache) else { return }
+        fieldWatch.record(cache, of: known, from: connection.peer)
+        if isNewlyHosted, !isObserver {
+            Self.announceLinkedCaches(of: known)
+        }
 
         caches.recordAnnouncement(of: known, ackedBy: cache.ackedBy)
         let inputs = cache.inputs.compactMap { String(validating: $0, as: UTF8.self) }
         let hasNewInputs = dependencies.add(known.name, dependsOn: inputs, isRelayed: cache.isRelayed)
 
         // Observers connect to only a few members, so members relay an observer's new caches, and all new dependencies.
-        let isNewFromObserver = isNewlyHosted && connection.role == .observer
+        // A linked cache is always relayed, because the other members may be retiring it.
+        let isNewFromObserver = (isNewlyHosted || known.otherVersions.node.isLinked) && connection.role == .observer
         guard !isObserver, hasNewInputs || isNewFromObserver else { return }
         var relayed = cache
         relayed.isRelayed = true
@@ -114,8 +151,8 @@ struct CacheHosting: Plugin {
     /// Otherwise a deploy that removes `replaces` would never unlink the two caches.
     private func linkToReplacedCache(_ cache: WireCache) {
         guard let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty else { return }
-        guard let known = registeredCache(for: cache), known.descriptor.types.isHosted, known.name != replaced else { return }
-        links.add(known.name, replaces: replaced)
+        guard let known = registeredCache(for: cache), known.descriptor.types.isHosted, known.baseName != replaced else { return }
+        links.add(known.baseName, replaces: replaced)
     }
 
     private func registeredCache(for cache: WireCache) -> UntypedCache? {
@@ -128,10 +165,17 @@ extension CacheDescriptor {
 }
 
 extension WireCache {
+    /// Observers store no values, but their writes must reach derived values and linked caches.
+    fileprivate var concernsObservers: Bool { !inputs.isEmpty || !replaces.isEmpty }
+
     fileprivate init(_ cache: UntypedCache, inputs: [String]? = nil) {
         let options = cache.descriptor.options
         let types = cache.descriptor.types
-        let replaces = types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.name) : options.replaces
+        var replaces = types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.baseName) : options.replaces
+        // An older peer does not know versions, but it links a cache to the one that it replaces.
+        if replaces == nil, cache.descriptor.isVersion {
+            replaces = cache.baseName
+        }
         self.init(
             name: cache.descriptor.nameBytes,
             type: cache.descriptor.typeFingerprint,
@@ -149,10 +193,11 @@ extension WireCache {
             inputNames = inputs ?? cache.derivedValues.dependencies.announcedInputs(of: cache.name)
             hostOptions = types.hostOptions
         } else {
-            inputNames = inputs ?? options.inputNames
+            inputNames = inputs ?? cache.derivedValues.dependencies.ownInputs(of: cache.descriptor)
             hostOptions = (options as? CacheOptions)?.hostOptions(in: cache.entries.store)
             hostOptions?.requiresTier = cache.descriptor.throwsIfUnreachable && !cache.descriptor.hasLoader
         }
+        fields = cache.fields.definitions
         self.inputs = inputNames.map { Array($0.utf8) }
     }
 }

@@ -22,7 +22,7 @@ extension CachePeer {
             options: CacheOptions(copies: sizes.copies, readFrom: sizes.readFrom, ackedBy: sizes.ackedBy),
             types: .hosted(fingerprint: descriptor.typeFingerprint, isVersioned: descriptor.types.isVersioned),
             secret: descriptor.secret,
-            metrics: metrics.makeCacheMetrics(local.name)
+            metrics: metrics.cacheMetrics(local.name)
         )
         definition.index = index
         definition.strictSupport = support
@@ -31,17 +31,28 @@ extension CachePeer {
 
     /// Returns the name under which the store knows a new cache. A strict cache continues with the entries that this peer has carried for
     /// it, and never with those of a hosted primary-backup cache, which no quorum has written.
-    func storeName(ofCache name: String, options: CacheOptions) -> String {
-        guard let sizes = options.quorumSizes else { return name }
+    func storeName(ofCache name: String, options: CacheOptions, types: CacheTypes) -> String {
+        guard let sizes = options.quorumSizes else {
+            return engine.caches.versionPlaces.storeName(of: name, hasSourceVersions: types.isVersioned)
+        }
         let isHosted = engine.caches[name]?.descriptor.types.isHosted == true
         let isCarried = engine.caches.carriedCache(named: name, with: sizes) != nil
         return isHosted || isCarried ? Self.carriedStoreName(name, sizes) : name
     }
 
-    /// Frees the entries of a replaced cache, if its successor has another place in the store.
+    /// Frees the entries of a replaced cache, if its successor has another place in the store, or could misread their values.
     func releaseEntries(of replaced: UntypedCache, succeededBy cache: UntypedCache) {
-        guard replaced.descriptor.failure == nil, replaced.index != cache.index else { return }
+        guard replaced.descriptor.failure == nil else { return }
         let store = engine.store
+        if replaced.index == cache.index {
+            let mayDropValues = cache.descriptor.hasLoader || replaced.sourceLoader.mayDropValues
+            if mayDropValues, !cache.descriptor.acceptsFingerprint(types: replaced.descriptor.typeFingerprint) {
+                for slot in Slot.all where !store.isEmpty(slot) {
+                    store.dropValues(of: [cache.index: .allValues], in: slot, raisesWatermarks: true)
+                }
+            }
+            return
+        }
         store.raiseClearWatermark(cache.index, to: store.clearWatermark(replaced.index))
         // A concurrent report could publish a raised clear watermark as a `removeAll` of the shared name.
         CacheCarrier.evictEntries(of: replaced, in: cluster)

@@ -57,14 +57,14 @@ extension CachePeer {
     private func report() {
         metrics.loopProbe.probe(eventLoopGroup)
         metrics.reporter?.report(statistics)
-        for (index, cache) in engine.caches.all.enumerated() {
+        for cache in engine.caches.onePerName {
             let count = cache.statistics.counters.value(.loadsRefused)
-            let refused = refusedLoads.withLock { $0.record(count, ofCacheAt: index) }
+            let refused = refusedLoads.withLock { $0.record(count, of: cache.baseName) }
             guard let refused else { continue }
             logger.warning(
                 "Loads were rejected with .overloaded because of too many running loaders or waiting callers; see `limits.loadsMax`",
                 metadata: [
-                    LogKey.cache.rawValue: "\(cache.name)", LogKey.loadsRefused.rawValue: "\(refused)",
+                    LogKey.cache.rawValue: "\(cache.baseName)", LogKey.loadsRefused.rawValue: "\(refused)",
                     LogKey.loadersRunning.rawValue: "\(engine.loaders.count)",
                 ]
             )

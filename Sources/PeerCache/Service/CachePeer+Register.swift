@@ -42,8 +42,9 @@ extension CachePeer {
                 options: options,
                 types: types,
                 secret: secret,
-                metrics: metrics.makeCacheMetrics(name)
+                metrics: metrics.cacheMetrics(name)
             )
+            definition.baseSecret = hashKey.hashSecret(cache: CacheName.base(of: name))
             definition.index = index
             definition.failure = conflict ?? failure
             if definition.failure == nil {
@@ -67,7 +68,11 @@ extension CachePeer {
         if let replaced {
             releaseEntries(of: replaced, succeededBy: cache)
         }
-        recordRelations(of: name, options: options)
+        _ = cache.statistics.metrics.storeIndices.withLock { $0.insert(cache.index) }
+        if replaced == nil {
+            engine.links.add(cache)
+        }
+        recordRelations(of: cache, options: options)
         logSurprisingOptions(options, of: cache, types: types, loader: loader)
         engine.plugins.send(.cacheAdded(cache))
         updatePlacement(for: cache, types: types)
@@ -89,12 +94,18 @@ extension CachePeer {
     }
 
     /// Records which cache a new cache replaces, and which caches it depends on.
-    private func recordRelations(of name: String, options: CacheOptions) {
+    private func recordRelations(of cache: UntypedCache, options: CacheOptions) {
         if let replaced = options.replaces {
-            engine.links.add(name, replaces: replaced)
+            engine.links.add(cache.baseName, replaces: replaced)
         }
         if !options.inputNames.isEmpty {
-            engine.dependencies.add(name, dependsOn: options.inputNames)
+            engine.dependencies.add(cache.name, dependsOn: engine.dependencies.ownInputs(of: cache.descriptor))
+        }
+        // A dependent that has listed this cache by its name alone could not know its version.
+        guard cache.descriptor.isVersion, !cache.descriptor.types.isHosted else { return }
+        for dependent in engine.caches.all where dependent.descriptor.options.inputNames.contains(cache.baseName) {
+            engine.dependencies.add(dependent.name, dependsOn: engine.dependencies.ownInputs(of: dependent.descriptor))
+            CacheHosting.announce(dependent)
         }
     }
 
@@ -134,6 +145,7 @@ extension CachePeer {
         if !types.isHosted {
             engine.updater.cachesChanged(isStrict: cache.descriptor.quorumSizes != nil)
             CacheHosting.announce(cache)
+            CacheHosting.announceLinkedCaches(of: cache)
         } else if !isPlaced(cache) {
             // Use a task, because announced caches are registered on an event loop, and the event loop must not block.
             cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }

@@ -23,7 +23,7 @@ extension CachePeer {
             )
         }
         do throws(StoreError) {
-            let index = try engine.store.register(storeName(ofCache: name, options: options))
+            let index = try engine.store.register(storeName(ofCache: name, options: options, types: types))
             engine.store.isolateWatermark(of: index, isStrict: options.quorumSizes != nil)
             if types.isVersioned {
                 engine.store.setVersioned(index)

@@ -26,6 +26,7 @@ extension CachePeerConfiguration {
         if let address = try settings.endpoint("admin") {
             admin = .init(port: address.port, host: address.host, token: try settings.secret("adminToken", byteOrderMark: .removed))
         }
+        release = settings.text("release")
         identity.zone = settings.text("zone") ?? ""
         identity.name = settings.text("name") ?? ""
         identity.region = settings.identifier("region") ?? ""

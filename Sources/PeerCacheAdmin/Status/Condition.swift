@@ -10,6 +10,7 @@ package struct Condition: Codable, Sendable, Hashable {
         package static let inDoubt = Kind(rawValue: "inDoubt")
         package static let peerShortage = Kind(rawValue: "peerShortage")
         package static let tierOutage = Kind(rawValue: "tierOutage")
+        package static let differingFields = Kind(rawValue: "differingFields")
 
         package let rawValue: String
 

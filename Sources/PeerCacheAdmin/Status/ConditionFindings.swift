@@ -7,7 +7,10 @@ extension ClusterStatus {
     }
 
     var conditionFindings: [Finding] {
-        let findings = [peersInDoubt, peerShortage, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers]
+        let findings = [
+            peersInDoubt, peerShortage, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers,
+            differingFields,
+        ]
         return findings.compactMap { $0 }
     }
 
@@ -41,6 +44,16 @@ extension ClusterStatus {
             singular: "is slow or unreachable",
             plural: "peers are slow or unreachable",
             remedy: "Check for blocking calls, CPU limits and network faults."
+        )
+    }
+
+    private var differingFields: Finding? {
+        let reports = reports(of: .differingFields)
+        guard !reports.isEmpty else { return nil }
+        return .wrong(
+            title: "Two releases share values with different fields",
+            detail: reasons(in: reports),
+            remedy: "Change the cache's version in the next release, or call invalidateAll() once the old release has stopped."
         )
     }
 

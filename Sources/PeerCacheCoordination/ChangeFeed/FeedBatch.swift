@@ -82,8 +82,8 @@ struct FeedBatch {
     }
 
     private mutating func add(_ row: ChangeFeed.Row, peer: CachePeer) throws(Rejection) {
-        guard let keyType = peer.keyTypes.withLock({ $0[row.cache] }) else { throw .unknownCache }
-        guard let cache = peer.engine.caches[row.cache], !row.cache.hasPrefix(Self.reservedPrefix) else { throw .unknownCache }
+        guard !row.cache.hasPrefix(Self.reservedPrefix) else { throw .unknownCache }
+        guard let (cache, keyType) = peer.cache(invalidatedAs: row.cache) else { throw .unknownCache }
         guard let kind = Kind(rawValue: row.kind) else { throw .unknownKind }
         let value = try Self.parse(row.value, as: kind, keyType: keyType)
 

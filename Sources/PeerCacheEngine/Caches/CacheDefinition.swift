@@ -4,6 +4,8 @@ package struct CacheDefinition {
     package let options: any CacheSettings
     package let types: CacheTypes
     package let secret: HashSecret
+    /// The secret of the cache's base name, which all of its versions know.
+    package var baseSecret: HashSecret
     package let metrics: CacheMetrics
     package var index = CacheIndex(0)
     package var loader: ErasedLoader?
@@ -21,6 +23,7 @@ package struct CacheDefinition {
         self.options = options
         self.types = types
         self.secret = secret
+        baseSecret = secret
         self.metrics = metrics
     }
 }

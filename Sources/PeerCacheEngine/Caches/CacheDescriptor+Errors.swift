@@ -20,7 +20,8 @@ extension CacheDescriptor {
         case .rejected(.incompatible):
             EngineError(
                 .incompatibleCache,
-                "Cache \"\(name)\" (\(types)) has different types on peer \(other). Rename the new cache and set its `replaces`."
+                "Cache \"\(name)\" (\(types)) has different types on peer \(other). "
+                    + "Give it a `version`, or use `.cacheOnly()` if its values cannot be loaded again."
             )
         case .rejected(.unsupported):
             EngineError(

@@ -1,11 +1,16 @@
 /// A cache's identity and options, and the facts that follow from them. It holds no entries and calls no other component.
 package final class CacheDescriptor: Sendable {
+    /// The name that identifies the cache among peers. It includes the version, if there is one.
     package let name: String
     package let nameBytes: [UInt8]
+    /// The application's name for the cache. See ``CacheName``.
+    package let baseName: String
+    package let isVersion: Bool
     package let index: CacheIndex
     package let types: CacheTypes
     package let typeFingerprint: UInt32
     package let secret: HashSecret
+    package let baseSecret: HashSecret
     /// The application's loader.
     package let loader: ErasedLoader?
     /// This is stored, because comparing `loader` with `nil` copies the loader and retains its closures.
@@ -47,10 +52,13 @@ package final class CacheDescriptor: Sendable {
     init(_ definition: CacheDefinition, cluster: Cluster) {
         name = definition.name
         nameBytes = Array(definition.name.utf8)
+        baseName = CacheName.base(of: name)
+        isVersion = CacheName.isVersion(nameBytes)
         index = definition.index
         types = definition.types
         typeFingerprint = definition.types.fingerprint
         secret = definition.secret
+        baseSecret = definition.baseSecret
         loader = definition.loader
         hasLoader = definition.loader != nil
         loadsOnCaller = !definition.options.loadsOnOwner && !cluster.isObserver
@@ -138,10 +146,16 @@ package final class CacheDescriptor: Sendable {
         return .tombstone(version: version)
     }
 
-    /// Returns whether the sender of a request uses the same types for this cache.
+    /// Returns whether this cache may exchange values with a peer or a tier record that has the given types.
+    ///
+    /// Cache-only values are accepted whatever their type is called, because rejecting them would log users out when a release renames
+    /// it. A reader that cannot decode such a value leaves it in place.
     /// - Parameter fingerprint: The fingerprint of the sender's types, or 0 if its cache is untyped.
     package func acceptsFingerprint(types fingerprint: UInt32) -> Bool {
-        fingerprint == 0 || typeFingerprint == 0 || fingerprint == typeFingerprint
+        if fingerprint == typeFingerprint || fingerprint == 0 || typeFingerprint == 0 {
+            return true
+        }
+        return isDeclaredCacheOnly && !types.isVersioned
     }
 
     /// Returns the value's source version, or 0 if the cache is not versioned.
@@ -159,7 +173,14 @@ package final class CacheDescriptor: Sendable {
         Message(request, cache: nameBytes, fingerprint: typeFingerprint, key: key, content: content, body: body)
     }
 
-    package var tagNames: TagNames { TagNames(cache: name, secret: secret) }
+    /// Returns a message for another region, which may run other versions of the cache. It names neither a version nor any types.
+    package func messageToAllVersions(_ request: Request, key: [UInt8] = [], content: Content? = nil, body: [UInt8] = []) -> Message {
+        guard isVersion else { return message(request, key: key, content: content, body: body) }
+        return Message(request, cache: Array(baseName.utf8), key: key, content: content, body: body)
+    }
+
+    /// A tag has the same hash in all versions, so that its removal can be applied to a version that the caller does not know.
+    package var tagNames: TagNames { TagNames(cache: baseName, secret: baseSecret) }
 
     /// Whether near-cache entries can outlive `nearFor`. In a strict cache they cannot, because the owner does not see every write.
     package var renewsNearEntries: Bool { usesNear && !isStrict }

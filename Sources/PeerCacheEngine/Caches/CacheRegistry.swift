@@ -11,6 +11,12 @@ package final class CacheRegistry: Sendable {
         var byName: [String: UntypedCache] = [:]
         /// The valid caches, keyed by the `publicHash` of their name. This index serves requests that carry the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
+        /// The valid caches by their base names.
+        var byBaseName: [String: [UntypedCache]] = [:]
+        /// For each base name, the version that the application has registered.
+        var ownVersions: [String: String] = [:]
+        /// The last retired cache at each place in the store.
+        var retired: [CacheIndex: CacheDescriptor] = [:]
         var firstError: (any Error)?
         /// The lowest `ackedBy` that any other peer has announced for each cache. Used only for lookups.
         var announcedAckedBy: [CacheIndex: Int] = [:]
@@ -25,14 +31,17 @@ package final class CacheRegistry: Sendable {
         /// Adds a valid cache to the indices. It takes the place of an earlier cache with the same name.
         mutating func activate(_ cache: UntypedCache, named name: String) {
             carried.removeAll { $0.name == name && $0.descriptor.quorumSizes == cache.descriptor.quorumSizes }
-            if let position = all.firstIndex(where: { $0.name == name }) {
-                release([all[position]])
+            let previous = byBaseName[cache.baseName]?.first { $0.name == name }
+            if let previous, let position = all.firstIndex(where: { $0 === previous }) {
+                release([previous])
                 all[position] = cache
             } else {
                 all.append(cache)
             }
             byIndex[cache.index] = cache
             byHash[publicHash(name)] = cache
+            byBaseName[cache.baseName]?.removeAll { $0 === previous }
+            byBaseName[cache.baseName, default: []].append(cache)
         }
     }
 
@@ -61,6 +70,8 @@ package final class CacheRegistry: Sendable {
     }
 
     private let state = Lock(State())
+    package let announcements = CacheAnnouncements()
+    package let versionPlaces = VersionPlaces()
 
     package var firstError: (any Error)? { state.withLock { $0.firstError } }
     package var all: [UntypedCache] { state.withLock { $0.all } }
@@ -94,6 +105,66 @@ package final class CacheRegistry: Sendable {
         let hash = publicHash(name)
         guard let cache = state.withLock({ $0.byHash[hash] }), cache.descriptor.nameBytes.elementsEqual(name) else { return nil }
         return cache
+    }
+
+    /// Returns the valid caches with this base name, including the one without a version.
+    package func versions(of baseName: String) -> [UntypedCache] {
+        state.withLock { $0.byBaseName[baseName] ?? [] }
+    }
+
+    /// One version of each cache, for reports. The application's own version is preferred.
+    package var onePerName: [UntypedCache] {
+        state.withLock { state in
+            var seen: Set<String> = []
+            return state.all.filter { seen.insert($0.baseName).inserted }.map { first in
+                let own = state.ownVersions[first.baseName].flatMap { state.byName[$0] }
+                guard let own, own.descriptor.failure == nil else { return first }
+                return own
+            }
+        }
+    }
+
+    /// Returns the full name of the cache that the application means by a base name.
+    package func ownVersion(of baseName: String) -> String {
+        state.withLock { $0.ownVersions[baseName] ?? baseName }
+    }
+
+    /// Returns the cache that the application means by a base name.
+    package func ownCache(named baseName: String) -> UntypedCache? {
+        state.withLock { $0.byName[$0.ownVersions[baseName] ?? baseName] }
+    }
+
+    /// Records the application's version of a cache, and returns it. As with all options, the first registration stays in effect.
+    package func chooseOwnVersion(_ name: String, of baseName: String) -> String {
+        state.withLock { state in
+            guard let chosen = state.ownVersions[baseName] else {
+                state.ownVersions[baseName] = name
+                return name
+            }
+            // An equal string may have other bytes, which the registration must be able to report.
+            return chosen == name ? name : chosen
+        }
+    }
+
+    /// Removes a hosted cache, unless a registration has replaced it. Returns whether it was removed.
+    func remove(_ cache: UntypedCache) -> Bool {
+        state.withLock { state in
+            guard state.byName[cache.name] === cache else { return false }
+            state.all.removeAll { $0 === cache }
+            state.byName[cache.name] = nil
+            state.byHash[publicHash(cache.name)] = nil
+            state.byIndex[cache.index] = nil
+            state.byBaseName[cache.baseName]?.removeAll { $0 === cache }
+            state.announcedAckedBy[cache.index] = nil
+            state.retired[cache.index] = cache.descriptor
+            state.release([cache])
+            return true
+        }
+    }
+
+    /// Returns the cache that has this place in the store, or had it until its retirement.
+    package func descriptor(at index: CacheIndex) -> CacheDescriptor? {
+        state.withLock { $0.byIndex[index]?.descriptor ?? $0.retired[index] }
     }
 
     package func recordError(_ error: any Error) {

@@ -10,6 +10,9 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     /// Whether values are class instances, or collections of them. See ``ValueType``.
     package var hasObjects = false
 
+    /// The application's `version` of the cache, with `.build` resolved.
+    package var version: String?
+
     package var description: String { "\(key) to \(value) by \(codec)" }
 
     /// The fingerprint that other peers announced, if only they have registered the cache. Otherwise it is `nil`.
@@ -62,7 +65,12 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
         if self == .untyped {
             return 0
         }
+        return max(1, UInt32(truncatingIfNeeded: id))
+    }
+
+    /// A hash of everything that decides whether two processes can share values.
+    package var id: UInt64 {
         let hash = publicHash("\(key)\u{0}\(value)\u{0}\(codec)")
-        return max(1, UInt32(truncatingIfNeeded: hash))
+        return version.map { publicHash($0, seed: hash) } ?? hash
     }
 }

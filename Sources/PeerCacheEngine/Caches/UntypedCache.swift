@@ -26,6 +26,8 @@ package final class UntypedCache: Sendable {
     package let fences: InvalidationFences
     package let bulkRemover: BulkRemover
     package let derivedValues: DerivedValueRemover
+    package let otherVersions: OtherVersions
+    package let fields: ValueFields
 
     // MARK: Loader
 
@@ -62,6 +64,7 @@ package final class UntypedCache: Sendable {
     package let auditor: Auditor?
 
     package var name: String { descriptor.name }
+    package var baseName: String { descriptor.baseName }
     package var index: CacheIndex { descriptor.index }
     package var loadsRunning: Int { keyLoader.loads.count + fallbackLoader.fallbackLoads.count }
     var queues: [any WaitQueue] { [keyLoader.loads, fallbackLoader.fallbackLoads, owner.updateQueue] }
@@ -82,6 +85,8 @@ package final class UntypedCache: Sendable {
         fences = localLayer.fences
         bulkRemover = localLayer.bulkRemover
         derivedValues = localLayer.derivedValues
+        otherVersions = localLayer.otherVersions
+        fields = ValueFields(of: descriptor)
 
         let loaderLayer = LoaderLayer(definition, services: services, local: localLayer)
         replicaWriter = loaderLayer.replicaWriter

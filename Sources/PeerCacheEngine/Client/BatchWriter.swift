@@ -8,6 +8,7 @@ package final class BatchWriter: Sendable {
     private let statistics: CacheStatistics
     private let nearCache: NearEntries
     private let derivedValues: DerivedValueRemover
+    private let otherVersions: OtherVersions
     private let keyOwner: KeyOwner
     private let primaryBackup: PrimaryBackupCache
     private let client: CacheClient
@@ -21,6 +22,7 @@ package final class BatchWriter: Sendable {
         statistics = local.statistics
         nearCache = local.nearCache
         derivedValues = local.derivedValues
+        otherVersions = local.otherVersions
         keyOwner = owner.owner
         primaryBackup = client.primaryBackup
         self.client = client.client
@@ -153,8 +155,10 @@ package final class BatchWriter: Sendable {
         guard supportsBatches, write.pairs.count > 1 else {
             return write.pairs.indices.map(UnwrittenPair.init)
         }
-        return await derivedValues.changing(.keys(write.pairs.map(\.key.hash)), until: write.deadline) {
-            await writeAtOwners(write)
+        return await otherVersions.invalidating(write.pairs.map(\.key.bytes)) {
+            await derivedValues.changing(.keys(write.pairs.map(\.key.hash)), until: write.deadline) {
+                await writeAtOwners(write)
+            }
         }
     }
 

@@ -46,9 +46,11 @@ extension CacheClient {
             }
 
             let result = try await Deadline.limit(to: deadline) {
-                // The change is an autoclosure, so it reads `hasWritten` after the update.
-                try await derivedValues.changing(hasWritten ? .keys([key.hash]) : nil) {
-                    try await consistency.update(key, waiting: policy, decideChecked)
+                // The changes are autoclosures, so they read `hasWritten` after the update.
+                try await otherVersions.invalidating(hasWritten ? [key.bytes] : [], afterWriteWaiting: policy) {
+                    try await derivedValues.changing(hasWritten ? .keys([key.hash]) : nil) {
+                        try await consistency.update(key, waiting: policy, decideChecked)
+                    }
                 }
             }
             if isAbsent, !hasWritten, let recorder = inputs.activeRecorder {

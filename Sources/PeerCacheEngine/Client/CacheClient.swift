@@ -12,6 +12,7 @@ package final class CacheClient: Sendable {
     let inputs: InputTracker
     let fences: InvalidationFences
     let derivedValues: DerivedValueRemover
+    let otherVersions: OtherVersions
     let fallbackLoader: FallbackLoader
     let consistency: any Consistency
     let leaseHolder: LeaseHolder
@@ -38,6 +39,7 @@ package final class CacheClient: Sendable {
         inputs = local.inputs
         fences = local.fences
         derivedValues = local.derivedValues
+        otherVersions = local.otherVersions
         fallbackLoader = loader.fallbackLoader
         self.consistency = consistency
         self.leaseHolder = leaseHolder
@@ -133,25 +135,47 @@ package final class CacheClient: Sendable {
             try preconditions.checkSize(value)
             counters.add(.sets)
             let sequenceNumber = pendingRemovals.sequenceNumber
-            return try await derivedValues.changing(.keys([key.hash])) {
+            return try await changing(key, waiting: policy) {
                 let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key, waiting: policy)
                 pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
                 return written
             }
         } catch let error as any CodedError where error.kind == .valueTooLarge {
             _ = try await Deadline.limit(to: deadline) {
-                try await derivedValues.changing(.keys([key.hash])) {
-                    try await consistency.write(cache.removal(by: value), to: key, waiting: policy)
-                }
+                try await removeInstead(of: value, key, waiting: policy)
             }
             throw error
+        } catch let error as any CodedError where error.kind == .incompatibleCache && cache.hasLoader {
+            // The owner runs a release with other types. Its readers load the value instead.
+            let removal = try await Deadline.limit(to: deadline) {
+                try await removeInstead(of: value, key, waiting: policy)
+            }
+            return WriteReceipt(stamp: removal.stamp, isCacheable: false)
+        }
+    }
+
+    private func removeInstead(of value: ByteBuffer, _ key: HashedKey, waiting policy: WaitPolicy) async throws -> WriteReceipt {
+        try await changing(key, waiting: policy) {
+            try await consistency.write(cache.removal(by: value), to: key, waiting: policy)
+        }
+    }
+
+    /// Runs a write, and then removes the values that were derived from the key, and the key's other versions.
+    @inline(__always)
+    private func changing(
+        _ key: HashedKey,
+        waiting policy: WaitPolicy,
+        _ write: () async throws -> WriteReceipt
+    ) async throws -> WriteReceipt {
+        try await otherVersions.invalidating([key.bytes], afterWriteWaiting: policy) {
+            try await derivedValues.changing(.keys([key.hash]), write)
         }
     }
 
     package func remove(_ key: HashedKey, version: UInt64? = nil, waiting policy: WaitPolicy = .untilTimeout) async throws -> WriteReceipt {
         counters.add(.removes)
         let sequenceNumber = pendingRemovals.sequenceNumber
-        return try await derivedValues.changing(.keys([key.hash])) {
+        return try await changing(key, waiting: policy) {
             let written = try await consistency.write(.tombstone(version: version), to: key, waiting: policy)
             pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
             return written

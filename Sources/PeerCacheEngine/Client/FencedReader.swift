@@ -132,7 +132,7 @@ package final class FencedReader: Sendable {
             if let ownError = recentFailures.error(of: key, by: intent.runner.kind) {
                 throw ownError
             }
-        case .overloaded:
+        case .overloaded, .incompatibleCache:
             break
         default:
             throw error

@@ -121,6 +121,9 @@ extension PrimaryBackupCache {
             return .failed(.tooLate, tooLateError(for: owner))
         case .timedOut:
             throw keyOwner.unacknowledgedError
+        // The owner has retired this linked cache, or has not learned of it yet. In both cases, it has no value to remove.
+        case .noLoader where content.isRemoval && cache.types.isHosted:
+            return .done(WriteReceipt(stamp: cluster.makeStamp(above: .zero), isCacheable: false))
         default:
             return try unanswered(response, by: owner, mayHaveWritten: true)
         }

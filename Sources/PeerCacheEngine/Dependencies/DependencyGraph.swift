@@ -1,8 +1,8 @@
 /// Records which caches are built from which other caches (`protocol.md, "Dependencies"`).
 ///
 /// A peer learns a dependency from its own registration or from another peer's announcement. A process can therefore write to an
-/// input cache without having registered the dependent cache. A dependency is never forgotten, because derived values can outlast the peer
-/// that declared it.
+/// input cache without having registered the dependent cache. A dependency is kept until one of its caches is retired, because derived
+/// values can outlast the peer that declared it.
 package final class DependencyGraph: Sendable {
     /// The state of one cache. It belongs to the cache's name, so it is kept when a registration replaces a hosted cache.
     package final class Node: Sendable {
@@ -96,6 +96,22 @@ package final class DependencyGraph: Sendable {
         return true
     }
 
+    /// Forgets a retired cache, whose values and derived values have been removed.
+    func remove(_ cache: CacheDescriptor) {
+        state.withLock { state in
+            for input in state.dependents.keys {  // The order does not matter.
+                state.dependents[input]?.removeAll { $0 == cache.name }
+            }
+            state.announcedInputs[cache.name] = nil
+            // A cache can list an input by its base name without registering it, and would not announce that again.
+            if cache.isVersion {
+                state.dependents[cache.name] = nil
+                state.nodes[cache.name] = nil
+            }
+            state.edgeCount = state.dependents.values.reduce(0) { $0 + $1.count }
+        }
+    }
+
     /// Marks the caches that are both dependents and inputs of a cache, directly or indirectly.
     private func markCycles(through name: String) {
         let edges = state.withLock(\.dependents)
@@ -124,6 +140,11 @@ package final class DependencyGraph: Sendable {
                 cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
         }
+    }
+
+    /// Returns the inputs of a cache that this process has registered, each in the version that this process reads.
+    package func ownInputs(of cache: CacheDescriptor) -> [String] {
+        cache.options.inputNames.map(caches.ownVersion)
     }
 
     /// Returns every input that any peer has declared for a cache.

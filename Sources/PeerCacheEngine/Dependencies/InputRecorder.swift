@@ -109,7 +109,7 @@ package final class InputRecorder: Sendable {
     func beginRead(of tracker: InputTracker) {
         state.withLock { state in
             state.unfinishedReads += 1
-            state.cacheNames.insert(tracker.cache.name)
+            state.cacheNames.insert(tracker.cache.baseName)
         }
     }
 
@@ -150,7 +150,7 @@ package final class InputRecorder: Sendable {
         let options = tracker.cache.options
         let input = value ?? absence(in: tracker)
         state.withLock { state in
-            state.cacheNames.insert(tracker.cache.name)
+            state.cacheNames.insert(tracker.cache.baseName)
             // Inheriting the input's tags covers both tag removals and indirect inputs.
             state.insert(input.tags + [.input(keyHash: hash), .input(tracker.cache)])
             if input.isExpired {

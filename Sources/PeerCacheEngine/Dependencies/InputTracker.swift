@@ -61,10 +61,10 @@ package final class InputTracker: Sendable {
     /// Warns if the current task is loading a value of a cache that could list this cache in `dependsOn`, but does not.
     package func warnIfUnlistedInput() {
         guard let dependent = LoadContext.current?.tracker, dependent.cache.name != cache.name, !dependent.cache.isStrict else { return }
-        guard !dependent.cache.options.inputNames.contains(cache.name) else { return }
+        guard !dependent.cache.options.inputNames.contains(cache.baseName) else { return }
         // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, which cannot be listed either.
         guard !dependencyNode.isInternal.load(ordering: .relaxed), cache.types != .untyped else { return }
-        dependent.warnOnce(.unlistedInput(name: cache.name))
+        dependent.warnOnce(.unlistedInput(name: cache.baseName))
     }
 
     /// Returns a recorder for a load of this cache, or `nil` if the cache has no inputs.
@@ -80,7 +80,7 @@ package final class InputTracker: Sendable {
     /// The recorder of the current task's load, if this cache is one of that load's inputs.
     package var activeRecorder: InputRecorder? {
         guard dependencyNode.hasDependents, let recorder = LoadContext.current?.inputs else { return nil }
-        return recorder.inputNames.contains(cache.name) ? recorder : nil
+        return recorder.inputNames.contains(cache.baseName) ? recorder : nil
     }
 
     /// Tells the active recorder that a read of this cache begins. If the read succeeds, the caller must end it on the returned recorder.

@@ -46,7 +46,7 @@ package final class BulkRemover: Sendable {
     }
 
     /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
-    func clearLocally(upTo stamp: Stamp) {
+    package func clearLocally(upTo stamp: Stamp) {
         for index in caches.indices(sharingNameWith: cache) {
             store.raiseClearWatermark(index, to: stamp)
         }
@@ -221,7 +221,9 @@ extension ClusterRemoval.Attempt {
     ) async -> Bool {
         for batch in tags.slices(of: WireTagRemovals.countMax) {
             let body = WireTagRemovals(records: records(for: batch), recipients: recipients(caller: cluster.me)).bytes
-            guard await send(cache.message(.removeTags(scope), body: body), to: member, in: cluster) else { return false }
+            let request = Request.removeTags(scope)
+            let message = scope.isFromRegion ? cache.messageToAllVersions(request, body: body) : cache.message(request, body: body)
+            guard await send(message, to: member, in: cluster) else { return false }
         }
         return true
     }

@@ -91,8 +91,9 @@ extension Invalidator {
             return true
         default:
             guard let status = response.status else { return false }
-            // If a deploy has changed the cache's types, the replica has no readable value to remove.
-            return status == .incompatible || WriteConfirmations.Response(status, needsEntry: false) != .missed
+            // An older replica that has other types has no readable value to remove, and one that has retired the cache has none at all.
+            let isRetired = status == .noLoader && cache.types.isHosted
+            return isRetired || status == .incompatible || WriteConfirmations.Response(status, needsEntry: false) != .missed
         }
     }
 

@@ -9,6 +9,7 @@ package final class Invalidator: Sendable {
     let writes: WriteTracking
     let pendingRemovals: PendingRemovals
     package let links: CacheLinks
+    private let linkNode: CacheLinks.Node
     let observers: [any WriteObserver]
     let entries: CacheEntries
     let statistics: CacheStatistics
@@ -25,6 +26,7 @@ package final class Invalidator: Sendable {
         writes = services.writes
         pendingRemovals = services.pendingRemovals
         links = services.links
+        linkNode = local.otherVersions.node
         observers = definition.observers
         entries = local.entries
         statistics = local.statistics
@@ -60,6 +62,14 @@ package final class Invalidator: Sendable {
                 await removeAtHealthyReplicas(key, at: stamp, until: cluster.makeDeadline(at: callDeadline))
             }
             derivedValues.queueRemovalOfDerivedValues(of: .keys([key.hash]))
+        }
+    }
+
+    /// Removes several keys, like ``invalidate(_:until:)``.
+    package func invalidate(_ keys: [[UInt8]], until deadline: MonotonicTime) async {
+        // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
+        _ = try? await ConcurrentLoads(of: cache).run(count: keys.count) { index in
+            await self.invalidate(keys[index], until: deadline)
         }
     }
 
@@ -143,13 +153,40 @@ package final class Invalidator: Sendable {
     /// Runs an invalidation on this cache and, concurrently, on the caches that are linked to it.
     /// - Throws: The first error, after the invalidation has ended for all caches.
     package func withLinkedCaches(_ invalidate: @escaping @Sendable (Invalidator) async throws -> Void) async throws {
-        let linked = cache.failure == nil ? links.beginInvalidation(of: cache) : []
-        if linked.isEmpty {
-            try await invalidate(self)
+        let known = linkedInvalidators
+        var failure: (any Error)?
+        do {
+            try await Self.run(invalidate, on: [self] + known)
+        } catch {
+            failure = error
+        }
+
+        // A new process learns of the linked caches while its first invalidation waits for the start. Noting the invalidation only now
+        // keeps them from being emptied.
+        if cache.failure == nil {
+            linkNode.noteInvalidation()
+        }
+        let learned = linkedInvalidators.filter { linked in !known.contains { $0.cache.name == linked.cache.name } }
+        if !learned.isEmpty {
+            try await Self.run(invalidate, on: learned)
+        }
+        if let failure {
+            throw failure
+        }
+    }
+
+    private var linkedInvalidators: [Invalidator] {
+        guard linkNode.isLinked, cache.failure == nil else { return [] }
+        return links.caches(linkedTo: cache).map(\.invalidator)
+    }
+
+    private static func run(_ invalidate: @escaping @Sendable (Invalidator) async throws -> Void, on all: [Invalidator]) async throws {
+        if all.count == 1 {
+            try await invalidate(all[0])
             return
         }
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for invalidator in [self] + linked {
+            for invalidator in all {
                 group.addTask { try await invalidate(invalidator) }
             }
             try await group.waitForAll()

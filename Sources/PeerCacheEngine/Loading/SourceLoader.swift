@@ -33,13 +33,16 @@ package final class SourceLoader: Sendable {
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
     package var isReloadable: Bool {
-        cache.hasLoader || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
+        if cache.hasLoader || cache.isVersion {
+            return true
+        }
+        return entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
     }
 
     /// The entries that this peer drops if it may have missed invalidations, or `nil` if it keeps them all.
     var dropScope: ByteStore.DropScope? {
         guard cache.failure == nil else { return nil }
-        if cache.hasLoader || isDeclaredReloadable.load(ordering: .relaxed) {
+        if cache.hasLoader || cache.isVersion || isDeclaredReloadable.load(ordering: .relaxed) {
             return .allValues
         }
         return cache.isDeclaredCacheOnly ? nil : .loadedValues
@@ -47,7 +50,7 @@ package final class SourceLoader: Sendable {
 
     /// Whether every value can be loaded again, including those on other peers and in the tier. A cache without a loader qualifies only
     /// if neither its options nor a write suggest that it has others.
-    var mayDropValues: Bool {
+    package var mayDropValues: Bool {
         guard let scope = dropScope else { return false }
         if scope == .allValues {
             return true

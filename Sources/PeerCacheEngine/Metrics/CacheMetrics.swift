@@ -1,6 +1,6 @@
 package import CoreMetrics
 
-/// The latency histograms and other metrics of one cache, apart from its counters.
+/// The counters and latency histograms of one cache. They belong to its base name, so all versions and registrations share them.
 package final class CacheMetrics: Sendable {
     package enum Operation: Int, CaseIterable, Sendable {
         case get
@@ -25,6 +25,10 @@ package final class CacheMetrics: Sendable {
     }
 
     package let labels: MetricLabels
+    let counters = StripedCounters<CacheCounter>()
+    let errors = StripedCounters<ErrorKind>()
+    /// The places in the store that the cache's versions have had.
+    package let storeIndices = Lock<Set<CacheIndex>>([])
     package let loadError = Lock<(any Error)?>(nil)
     /// The latency of this process's operations. Near-cache hits are excluded, because reading the clock would slow them noticeably.
     package let operations = StripedHistograms<Operation>(.calls)

@@ -8,9 +8,9 @@ package final class CacheStatistics: Sendable {
     let auditSampler: AuditSampler?
     private let entries: CacheEntries
 
-    package let counters = StripedCounters<CacheCounter>()
+    package let counters: StripedCounters<CacheCounter>
     /// Counts failed operations by error code. See ``recordFailure(_:)``.
-    package let errors = StripedCounters<ErrorKind>()
+    package let errors: StripedCounters<ErrorKind>
     package let history = ReadHistory()
     /// The number of reads that returned a miss because no replica of the key responded.
     package let unansweredReads = Atomic(0)
@@ -32,6 +32,20 @@ package final class CacheStatistics: Sendable {
         self.metrics = metrics
         self.auditSampler = auditSampler
         self.entries = entries
+        counters = metrics.counters
+        errors = metrics.errors
+    }
+
+    /// The entries and bytes of all versions of the cache in this peer's store.
+    package var usage: (entries: Int, bytes: Int) {
+        let parts = metrics.storeIndices.withLock(\.self).map { entries.store.usage(of: $0) }
+        return (entries: parts.map(\.entries).reduce(0, +), bytes: parts.map(\.bytes).reduce(0, +))
+    }
+
+    /// The evictions from all versions of the cache, including retired ones.
+    package var evictions: UInt64 {
+        let counts = metrics.storeIndices.withLock(\.self).map { entries.store.evictions(of: $0) }
+        return UInt64(max(0, counts.reduce(0, +)))
     }
 
     package func recordRead(_ key: HashedKey, _ source: ValueSource, _ reason: WireMiss? = nil) {

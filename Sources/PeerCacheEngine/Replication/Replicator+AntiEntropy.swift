@@ -39,10 +39,11 @@ extension Replicator {
         let response = await cluster.call(other, message, timeout: Self.requestTimeout)
         guard case .body(let batch) = response, let connection = cluster.directory.connection(to: other) else { return .none }
 
+        let exchange = makeSlotExchange(under: nil, without: cachesWithOtherTypes(at: other).map(\.descriptor.nameBytes))
         let caches = caches.byIndex
         var allSent = true
         let result = batch.withUnsafeReadableBytes { bytes in
-            slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
+            exchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
                 guard let cache = caches[id.cache] else { return }
                 let entry = cache.descriptor.message(.replicate(info.stamp), key: Array(key), content: Content(info, value))
                 let isSent = connection.post(entry)

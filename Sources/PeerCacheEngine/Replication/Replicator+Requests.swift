@@ -49,7 +49,7 @@ extension Replicator {
     /// - Parameters:
     ///   - future: The placement that decides which caches this peer stores, or `nil` for the current one.
     ///   - postponed: The names of the caches that a batch must leave unchanged.
-    private func makeSlotExchange(under future: Placement?, without postponed: [[UInt8]] = []) -> SlotExchange {
+    func makeSlotExchange(under future: Placement?, without postponed: [[UInt8]] = []) -> SlotExchange {
         let includedCaches = caches.all.filter { !postponed.contains($0.descriptor.nameBytes) }
         return makeSlotExchange(of: includedCaches, otherStrictCaches: caches.carried, under: future)
     }
@@ -94,6 +94,11 @@ extension Replicator {
         }
     }
 
+    /// Returns the caches whose values another peer stores in other types, unless those values cannot be loaded again.
+    func cachesWithOtherTypes(at other: PeerID) -> [UntypedCache] {
+        caches.all.filter { $0.sourceLoader.mayDropValues && caches.announcements.hasOtherTypes(other, than: $0.descriptor) }
+    }
+
     private func pull(
         _ pull: PullRequest,
         since: ClockReading,
@@ -122,6 +127,7 @@ extension Replicator {
         }
         guard case .body(let batch) = response else { return .none }
 
+        let foreignScopes = cachesWithOtherTypes(at: other).map { ($0.index, ByteStore.DropScope.allValues) }
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         let applied = state.withLock { state -> TransferBatchResult? in
             // The routing table receives a new placement slightly later than the machine does. Check that the table has caught up, because
@@ -130,7 +136,14 @@ extension Replicator {
             modes = state.machine.batchModes(of: call)
             let exchange = makeSlotExchange(under: state.machine.futurePlacement(of: call), without: postponed)
             let unseen = state.machine.unseenRemovals(of: call)
-            return batch.withUnsafeReadableBytes { exchange.apply($0, request: pull, modes: modes, held: held, unseenRemovals: unseen) }
+            let result = batch.withUnsafeReadableBytes {
+                exchange.apply($0, request: pull, modes: modes, held: held, unseenRemovals: unseen)
+            }
+            // The batch's removals count, but this peer's codec could misread its values.
+            for slot in pull.slots where !foreignScopes.isEmpty {
+                store.dropValues(of: Dictionary(uniqueKeysWithValues: foreignScopes), in: slot, raisesWatermarks: true)
+            }
+            return result
         }
         guard let applied else { return .placementMismatch }
         invalidationLog.pendingRemovals.propagateRemoval(of: applied.overruled)

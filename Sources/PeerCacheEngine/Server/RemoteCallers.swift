@@ -119,8 +119,12 @@ package final class RemoteCallers: Sendable {
         }
         // A versioned cache also rejects untyped callers, because their values do not begin with a source version.
         let isUntypedAccessToVersions = isForOwner && message.fingerprint == 0 && cache.descriptor.types.isVersioned
-        guard cache.descriptor.acceptsFingerprint(types: message.fingerprint), !isUntypedAccessToVersions else {
-            warn(of: message, "Another peer uses different types for a cache; rename the new cache and set its `replaces`")
+        let hasUsableTypes = cache.descriptor.acceptsFingerprint(types: message.fingerprint) || message.isRemoval
+        guard hasUsableTypes, !isUntypedAccessToVersions else {
+            warn(of: message, "Another peer uses different types for a cache, so its reads bypass the cache or fail; set a `version`")
+            if case .replicate(let stamp) = message.request, cache.sourceLoader.mayDropValues {
+                cache.replicaServer.removeOutdatedValue(of: message, upTo: stamp)
+            }
             message.reply.reject(.incompatible)
             return nil
         }
@@ -390,5 +394,21 @@ package final class RemoteCallers: Sendable {
     /// Decrements one of a connection's task counts. This has no effect if the connection has closed.
     private func leave(_ kind: TaskKind, on connection: PeerConnection) {
         callers.withLock { $0[ObjectIdentifier(connection)]?.removeTask(kind) }
+    }
+}
+
+extension IncomingMessage {
+    /// Whether the request only removes keys or confirms that. It then has the same effect whatever types its sender uses.
+    fileprivate var isRemoval: Bool {
+        switch request {
+        case .write, .replicate, .invalidateFromRegion:
+            Content(content).isRemoval
+        case .writeMany(_, _, _, _, let isRemoval):
+            isRemoval
+        case .removeOlder, .inspect:
+            true
+        default:
+            false
+        }
     }
 }

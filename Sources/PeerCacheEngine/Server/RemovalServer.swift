@@ -20,12 +20,16 @@ struct RemovalServer: Sendable {
             confirmClear(in: cache?.owner.backingStore, upTo: stamp, reply)
             return
         }
-        if let cache {
+        // Another region names the cache without a version, and may not know this region's versions.
+        let cleared = [cache].compactMap { $0 } + (scope.isFromRegion ? versions(namedBy: message) : [])
+        for cache in cleared {
             cache.bulkRemover.receiveClear(upTo: stamp)
             relay(.all, in: cache, upTo: stamp, scope, reply)
         }
         let response = acknowledgement(under: scope.placement)
-        guard case .ok = response, let cache, let store = cache.owner.backingStore else {
+        // Versions share their keys in the tier, so one clear covers them all.
+        guard case .ok = response, let cache = cleared.first(where: \.descriptor.hasBackingStore), let store = cache.owner.backingStore
+        else {
             reply.send(response)
             return
         }
@@ -64,7 +68,11 @@ struct RemovalServer: Sendable {
             reply.send(.ok)
             return
         }
+        let versions = versions(namedBy: message)
         let apply = { @Sendable [self] in
+            for version in versions {
+                passOn(removals, to: version, scope)
+            }
             if let cache {
                 cache.bulkRemover.receive(removals.records)
                 tagForwarder.forward(removals.records, of: cache.descriptor, except: removals.recipients)
@@ -77,6 +85,21 @@ struct RemovalServer: Sendable {
         } else {
             apply()
         }
+    }
+
+    /// Returns the versions of a cache that a request names without a version.
+    private func versions(namedBy message: IncomingMessage) -> [UntypedCache] {
+        let name = String(decoding: message.cache, as: UTF8.self)
+        return caches.versions(of: name).filter(\.descriptor.isVersion)
+    }
+
+    /// Applies a tag removal to a version. Another region does not know the version, and an older peer does not know its tags' hashes.
+    private func passOn(_ removals: WireTagRemovals, to version: UntypedCache, _ scope: RemovalScope) {
+        version.bulkRemover.receive(removals.records)
+        // If the caller is an older peer, so may be other recipients, which do not pass the removal on to the version.
+        let recipients = scope.isFromRegion ? removals.recipients : []
+        tagForwarder.forward(removals.records, of: version.descriptor, except: recipients)
+        version.derivedValues.startRemovingDerivedValues(of: .tags(removals.records.map(\.tag)))
     }
 
     private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {

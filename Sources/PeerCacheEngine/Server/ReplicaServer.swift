@@ -70,4 +70,11 @@ final class ReplicaServer: Sendable {
         }
         request.reply.send(.applied(ResponseStatus(result)))
     }
+
+    /// Removes a loadable value after its owner has replaced it with one of another type, which this peer does not store.
+    func removeOutdatedValue(of message: IncomingMessage, upTo stamp: Stamp) {
+        guard !cache.isStrict, cluster.clock.accepts(stamp) else { return }
+        let key = cache.key(Array(message.key))
+        _ = key.withView { entries.apply(.tombstone(version: nil), to: $0, stamp: stamp) }
+    }
 }

@@ -46,6 +46,26 @@ import Testing
         try await eventually("the table is empty", seconds: 60) { table.count == 0 }
     }
 
+    /// The triggers still name "products", and the feed runs on the old or on the new release.
+    @Test(arguments: ["products", "goods"], [0, 1]) func rowsReachOtherVersionsAndRenamedCaches(newName: String, holder: Int) async throws {
+        try await withTestCluster(2) { cluster in
+            let options = CacheOptions(nearFor: .zero, version: 2, replaces: newName == "products" ? nil : "products")
+            let new = cluster.peers[1].cache(newName, key: Int.self, value: String.self, options: options) { [rows] in rows.query($0) }
+            let caches = [products(cluster.peers[0]), new]
+            try await cluster.settle()
+            try await table.withFeeds(on: [cluster.peers[holder]]) { _, feed in
+                for value in ["inserted", "updated"] {
+                    commit(1, value)
+                    try await drain()
+                    for cache in caches {
+                        try await cache.expect(1, value)
+                    }
+                }
+                #expect(feed.status.rejectedRows == 0)
+            }
+        }
+    }
+
     @Test func insertsUpdatesAndDeletesReachEveryPeer() async throws {
         try await withFeed(peers: 3) { cluster, holder, _ in
             for value in [nil, "inserted", "updated", nil] {

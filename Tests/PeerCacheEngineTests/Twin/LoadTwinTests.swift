@@ -9,17 +9,26 @@ import Testing
 /// Makes the same reads with and without a cache, on instances that differ. The cache must never make a read worse.
 @Suite(.simulated, .timeLimit(.minutes(10))) struct LoadTwinTests {
     @Test(arguments: Seeds.sweep(1...36)) func cachedReadIsNeverWorseThanItsTwin(seed: UInt64) async throws {
+        try await compareTwins(seed: seed, canary: .none)
+    }
+
+    @Test(arguments: Seeds.sweep(1...18)) func cachedReadIsNeverWorseThanItsTwinBesideAnotherRelease(seed: UInt64) async throws {
+        try await compareTwins(seed: seed, canary: seed / 9 % 2 == 1 ? .newCodec : .newVersion)
+    }
+
+    private func compareTwins(seed: UInt64, canary: TwinService.Canary) async throws {
         var random = SplitMix64(seed: seed)
         // Any 18 consecutive seeds combine every call with every loader, in fast and in strict caches.
         let call = TwinService.Call.allCases[Int(seed % 3)]
         let loader = TwinService.Loader.allCases[Int(seed / 3 % 3)]
-        let isStrict = seed / 9 % 2 == 1
+        let isStrict = canary == .none && seed / 9 % 2 == 1
         let options = Self.makeOptions(isStrict: isStrict, &random)
-        let instanceCount = isStrict ? 3 : random.pick([1, 2, 2, 3, 3])
+        let instanceCount = isStrict ? 3 : random.pick(canary == .none ? [1, 2, 2, 3, 3] : [2, 3])
         let latencies = (0..<instanceCount).map { _ in Duration.milliseconds(random.pick([30, 45, 60])) }
 
         try await withTestCluster(instanceCount, configure: { $0.minimumPeers = instanceCount }) { cluster in
-            let service = TwinService(cluster.peers, database: TwinDatabase(latencies: latencies), loader: loader, options: options)
+            let database = TwinDatabase(latencies: latencies)
+            let service = TwinService(cluster.peers, database: database, loader: loader, options: options, canary: canary)
             try await cluster.settle()
             try await service.warmUp()
             let twin = TwinDatabase(latencies: latencies)
@@ -139,7 +148,8 @@ private struct Twins: Sendable {
         }
         _ = try await outcomes
         let peak = cached.database.takeQueries().map(\.concurrency).max() ?? 0
-        check((1...4).contains(peak), "a key that is being written had \(peak) queries at once")
+        let releaseCount = cached.canary == .none ? 1 : 2
+        check((1...4 * releaseCount).contains(peak), "a key that is being written had \(peak) queries at once")
     }
 
     /// The twin sees the write only when the cache must see it too.
@@ -209,6 +219,8 @@ private struct Twins: Sendable {
             return
         }
         check(Set(outcome.rows.keys) == Set(read.keys.filter { $0 >= 0 }), "\(read) returned \(outcome.rows)")
+        let isOwnRelease = outcome.rows.values.allSatisfy { cached.haveSameRelease($0.loadedBy, read.instance) }
+        check(isOwnRelease, "\(read) returned a row of another release")
         for (key, row) in twin.rows {
             check(outcome.rows[key]?.version ?? 0 >= row.version, "\(read) returned an invalidated row")
         }
@@ -220,7 +232,10 @@ private struct Twins: Sendable {
             let loaders = queries.filter { $0.keys.contains(key) }.map(\.instance)
             check(loaders.allSatisfy(instances.contains), "\(fault): key \(key) was loaded by an instance that had not asked")
             check(loaders.count == Set(loaders).count, "\(fault): an instance loaded key \(key) twice")
-            check(fault != .none || loaders.count == 1, "a crowd made \(loaders.count) queries for key \(key)")
+            // Without a version, each instance loads the keys whose owner has another codec.
+            guard fault == .none, cached.canary != .newCodec else { continue }
+            let releaseCount = instances.contains { !cached.haveSameRelease($0, instances.lowerBound) } ? 2 : 1
+            check(loaders.count == releaseCount, "a crowd made \(loaders.count) queries for key \(key)")
         }
         if fault == .none, call == .getMany, loader == .batch {
             // Instances that ask at the same moment may each get some of the leases.

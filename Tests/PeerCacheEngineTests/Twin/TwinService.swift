@@ -21,32 +21,64 @@ struct TwinService: Sendable {
         case getOrLoad
     }
 
+    /// How the release of instance 0 differs from that of the others.
+    enum Canary {
+        case none
+        case newVersion
+        case newCodec
+    }
+
     let database: TwinDatabase
+    let canary: Canary
     /// The caches that the instances read.
     let caches: [Cache<Int, Row>]
     /// The caches that the instances invalidate. They differ from ``caches`` if those are derived.
     let sources: [Cache<Int, Row>]
     private let loader: Loader
 
-    init(_ peers: [CachePeer], database: TwinDatabase, loader: Loader = .single, options: CacheOptions = CacheOptions()) {
+    init(
+        _ peers: [CachePeer],
+        database: TwinDatabase,
+        loader: Loader = .single,
+        options: CacheOptions = CacheOptions(),
+        canary: Canary = .none
+    ) {
         self.database = database
+        self.canary = canary
         self.loader = loader
-        sources = peers.enumerated().map { instance, peer in
-            guard loader == .batch else {
-                return peer.cache("rows", key: Int.self, value: Row.self, options: options) { try await database.row($0, on: instance) }
+        func release(of instance: Int) -> (options: CacheOptions, codec: ValueCodec<Row>) {
+            var options = options
+            if instance == 0, canary == .newVersion {
+                options.version = 2
             }
-            return peer.cache("rows", key: Int.self, value: Row.self, codec: .json, options: options, batch: 500) { keys in
+            return (options, instance == 0 && canary == .newCodec ? .messagePack : .json)
+        }
+        let sources = peers.enumerated().map { instance, peer in
+            let (options, codec) = release(of: instance)
+            guard loader == .batch else {
+                return peer.cache("rows", key: Int.self, value: Row.self, codec: codec, options: options) {
+                    try await database.row($0, on: instance)
+                }
+            }
+            return peer.cache("rows", key: Int.self, value: Row.self, codec: codec, options: options, batch: 500) { keys in
                 try await database.rows(keys, on: instance).mapValues { Loaded($0) }
             }
         }
-        caches = zip(peers, sources).map { peer, source in
+        self.sources = sources
+        caches = sources.enumerated().map { instance, source in
             guard loader == .derived else { return source }
-            var derived = options
+            var (derived, codec) = release(of: instance)
             derived.dependsOn = [source]
             derived.readFrom = 1
             derived.ackedBy = 1
-            return peer.cache("derived", key: Int.self, value: Row.self, options: derived) { try await source.get($0) }
+            return peers[instance].cache("derived", key: Int.self, value: Row.self, codec: codec, options: derived) {
+                try await source.get($0)
+            }
         }
+    }
+
+    func haveSameRelease(_ first: Int, _ second: Int) -> Bool {
+        canary == .none || (first == 0) == (second == 0)
     }
 
     /// Lets the owners see how long each instance's loads usually take.

@@ -74,6 +74,7 @@ func testConfiguration(
     configuration.security = .sharedSecret("a secret of the tests, long enough")
     configuration.eventLoopGroup = testEventLoopGroup()
     configuration.memory = .megabytes(16)
+    configuration.release = "test"
     configuration.leaveGrace = .milliseconds(20)
     configuration.logger.logLevel = .error
     configure(&configuration)

@@ -16,6 +16,7 @@ struct LocalLayer {
     let fences: InvalidationFences
     let bulkRemover: BulkRemover
     let derivedValues: DerivedValueRemover
+    let otherVersions: OtherVersions
     let requests: SharedRequests
     let components: LocalComponents
 
@@ -74,6 +75,7 @@ struct LocalLayer {
             dependencyNode: dependencyNode
         )
 
+        otherVersions = OtherVersions(cache: descriptor, services: services)
         requests = SharedRequests(cluster: cluster, cache: descriptor, counters: statistics.counters)
         components = LocalComponents(
             cluster: cluster,

@@ -6,6 +6,8 @@ internal import PeerCacheEngine
 /// detect this, the instance that loads an ``Everywhere`` value sends a fingerprint with it, and the receiver computes its own. Both use
 /// the decoded value, so the fingerprints differ only if the two instances define the type differently.
 ///
+/// A cache's instances see different values, so they compare the fingerprint of each type instead (``FieldWatch``).
+///
 /// Instances that run different versions of PeerCache compare their fingerprints, so the result for a given value must never change.
 struct ValueSchema {
     /// How much a visit has revealed about a value's type.
@@ -18,6 +20,8 @@ struct ValueSchema {
 
     /// The hashes of the properties seen so far, each in the form "Type.property".
     private var properties: Set<UInt64> = []
+    /// The same properties, by their types.
+    private var definitions: [TypeFields] = []
     /// The types whose properties, including nested ones, have all been seen. Skipping further values of them keeps large arrays cheap.
     private var exhaustedTypes: Set<ObjectIdentifier> = []
     /// The types whose properties are in `properties`.
@@ -35,6 +39,13 @@ struct ValueSchema {
         var schema = ValueSchema()
         schema.visit(value, depth: 0)
         return schema.properties.reduce(0, &+)
+    }
+
+    /// Returns the definitions of the structures and classes in a value.
+    static func definitions(in value: Any) -> [TypeFields] {
+        var schema = ValueSchema()
+        schema.visit(value, depth: 0)
+        return schema.definitions
     }
 
     /// Records a value's properties, including nested ones.
@@ -119,6 +130,10 @@ struct ValueSchema {
         for label in labels {
             properties.insert(publicHash("\(mirror.subjectType).\(label)"))
         }
+        let name = TypeName.qualified(mirror.subjectType)
+        // A buffer's properties change with SwiftNIO, and are not encoded.
+        guard mirror.displayStyle == .struct || mirror.displayStyle == .class, !name.hasPrefix("NIOCore.") else { return }
+        definitions.append(TypeFields(type: publicHash(name), properties: publicHash(labels.sorted().joined(separator: ","))))
     }
 
     /// Whether the type belongs to one of the `opaqueModules`.

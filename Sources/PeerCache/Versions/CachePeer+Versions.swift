@@ -1,0 +1,41 @@
+package import PeerCacheEngine
+
+/// Maps the application's names of caches to the versions that this process uses.
+extension CachePeer {
+    /// Registers a typed cache under a name that includes its version, if it has one.
+    func registerOwnVersion(of baseName: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
+        // The validation explains an invalid version. A name that is too long could not be told from its version.
+        let hasVersion = options.version != nil && !baseName.isEmpty && options.obstacleToVersions(ofCache: baseName) == nil
+        let requestedName = hasVersion ? CacheName.version(types.id, of: baseName) : baseName
+        let name = engine.caches.chooseOwnVersion(requestedName, of: baseName)
+
+        var types = types
+        if let existing = engine.caches[name]?.descriptor.types, !existing.isHosted, existing != .untyped {
+            // A later call gets the existing cache even if it names no version or another one.
+            types.version = existing.version
+        }
+        let cache = register(name, options: options, types: types, loader: loader)
+        if cache.descriptor.hasLoader, let replacedName = options.replaces {
+            hostIfOnlyInTier(replacedName)
+        }
+        return cache
+    }
+
+    /// Makes a replaced cache known even if its last instance has stopped before this one started. Its retirement then empties it in the
+    /// tier, where a rollback would otherwise find values that have missed their invalidations.
+    private func hostIfOnlyInTier(_ replacedName: String) {
+        guard tier != nil, engine.caches.versions(of: replacedName).isEmpty, engine.caches[replacedName] == nil else { return }
+        _ = register(replacedName, options: CacheOptions(), types: .hosted(fingerprint: 0, isVersioned: false), loader: nil)
+    }
+
+    /// Returns the application's cache that invalidations of a name must reach, and the type of its keys. That is the cache with the name,
+    /// or else one that `replaces` links to it.
+    package func cache(invalidatedAs name: String) -> (cache: UntypedCache, keyType: any CacheKey.Type)? {
+        for baseName in [name] + engine.links.names(linkedTo: name) {
+            if let keyType = keyTypes.withLock({ $0[baseName] }), let cache = engine.caches.ownCache(named: baseName) {
+                return (cache, keyType)
+            }
+        }
+        return nil
+    }
+}

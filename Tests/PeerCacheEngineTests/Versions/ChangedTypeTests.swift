@@ -1,0 +1,152 @@
+import PeerCacheCore
+import PeerCacheTestTraits
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheAdmin
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests releases that change a cache's value type without giving it a version.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct ChangedTypeTests {
+    private struct Product: Codable, Equatable {
+        let price: Int
+    }
+
+    private struct MovedProduct: Codable, Equatable {
+        let price: Int
+    }
+
+    private let catalog = Catalog()
+
+    @Test(arguments: [false, true]) func readsWithALoaderSucceedOnBothReleases(isStrict: Bool) async throws {
+        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
+            let options = isStrict ? CacheOptions.strict : CacheOptions(nearFor: .zero)
+            let olds = cluster.peers.prefix(2).map { peer in
+                peer.cache("products", key: Int.self, value: Product.self, options: options) { _ in Product(price: catalog.query()) }
+            }
+            let new = cluster.peers[2].cache("products", key: Int.self, value: MovedProduct.self, options: options) { _ in
+                MovedProduct(price: catalog.query())
+            }
+            try await cluster.settle()
+            func expectCurrentPrices() async throws {
+                for key in Catalog.keys {
+                    #expect(try await olds[0].get(key)?.price == catalog.price)
+                    #expect(try await new.get(key)?.price == catalog.price)
+                    #expect(try await new.getOrLoad(key) { MovedProduct(price: catalog.query()) }?.price == catalog.price)
+                }
+                #expect(try await new.getMany(Catalog.keys).count == Catalog.keys.count)
+            }
+            try await expectCurrentPrices()
+
+            catalog.raisePrice()
+            await new.invalidate(Catalog.keys)
+            try await expectCurrentPrices()
+            catalog.raisePrice()
+            await olds[0].invalidate(Catalog.keys)
+            try await expectCurrentPrices()
+
+            guard !isStrict else { return }
+            catalog.raisePrice()
+            for key in Catalog.keys {
+                try await new.set(key, MovedProduct(price: catalog.price))
+            }
+            try await expectCurrentPrices()
+        }
+    }
+
+    /// The new codec would accept the old bytes, but return them with their quotation marks.
+    @Test(arguments: [false, true]) func newCodecNeverReadsTheOldBytes(registersAfterJoining: Bool) async throws {
+        let isDeploying = Lock(false)
+        let register = { @Sendable (peer: CachePeer, codec: ValueCodec<String>) in
+            peer.cache("names", key: Int.self, value: String.self, codec: codec) { _ in "name" }
+        }
+        let prepare = { @Sendable (peer: CachePeer) in
+            if isDeploying.withLock({ $0 }), !registersAfterJoining {
+                _ = register(peer, .utf8)
+            }
+        }
+        try await withTestCluster(1, prepare: prepare) { cluster in
+            _ = try await register(cluster.peers[0], .json).getMany(Catalog.keys)
+            isDeploying.withLock { $0 = true }
+            let new = register(try await cluster.join(), .utf8)
+            try await cluster.stop(cluster.peers[0])
+            for key in Catalog.keys {
+                try await new.expect(key, "name")
+            }
+        }
+    }
+
+    @Test func movingTheTypeOfCacheOnlyValuesKeepsThem() async throws {
+        let store = MemoryTierStore()
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { $0.tier = .store(store) }
+        func expectSessions(on peer: CachePeer) async throws {
+            let sessions = peer.cache("sessions", key: Int.self, value: MovedProduct.self, options: .cacheOnly())
+            for key in Catalog.keys {
+                try await sessions.expect(key, MovedProduct(price: key))
+            }
+        }
+        try await withTestCluster(2, configure: configure) { cluster in
+            let old = cluster.peers[0].cache("sessions", key: Int.self, value: Product.self, options: .cacheOnly())
+            try await cluster.waitForCaches(1)
+            for key in Catalog.keys {
+                try await old.set(key, Product(price: key))
+            }
+            try await expectSessions(on: cluster.peers[1])
+            for key in Catalog.keys {
+                try await old.expect(key, Product(price: key))
+            }
+            try await cluster.stop(cluster.peers[0])
+            try await expectSessions(on: cluster.peers[0])
+        }
+        try await withTestCluster(1, configure: configure) { try await expectSessions(on: $0.peers[0]) }
+    }
+
+    // Local types have the same name in all functions, so these two stand for one type in two releases.
+
+    private func readOldStop(on peer: CachePeer, version: CacheOptions.Version?) async throws {
+        struct Stop: Codable {
+            var name = "stop"
+        }
+        _ = try await peer.cache("stops", key: Int.self, value: [Stop].self, options: .init(version: version)) { _ in [Stop()] }.get(1)
+    }
+
+    /// Returns a function that empties the cache.
+    private func readNewStop(on peer: CachePeer, version: CacheOptions.Version?) async throws -> () async -> Void {
+        struct Stop: Codable {
+            var name = "stop"
+            var platform: Int?
+        }
+        let stops = peer.cache("stops", key: Int.self, value: [Stop].self, options: .init(version: version)) { _ in [Stop(platform: 4)] }
+        _ = try await stops.get(1)
+        return { await stops.invalidateAll() }
+    }
+
+    @Test(arguments: [false, true]) func addedFieldIsReportedUnlessTheVersionHasChanged(changesVersion: Bool) async throws {
+        let log = RecordedLog()
+        try await withTestCluster(3, configure: { $0.logger = log.logger }) { cluster in
+            let newPeer = cluster.peers[2]
+            func finding() async -> Finding? {
+                await newPeer.clusterStatus().conditionFindings.first { $0.title.contains("different fields") }
+            }
+            try await readOldStop(on: cluster.peers[0], version: nil)
+            try await readOldStop(on: cluster.peers[1], version: nil)
+            let invalidateAll = try await readNewStop(on: newPeer, version: changesVersion ? 2 : nil)
+            try await ClusterClock.sleep(for: .seconds(2))
+            let isLogged = log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains("stops") }
+            #expect(isLogged == !changesVersion)
+
+            // The old values outlast the old instances.
+            try await cluster.stop(cluster.peers[0])
+            try await cluster.stop(cluster.peers[0])
+            try await ClusterClock.sleep(for: .seconds(10))
+            let detail = await finding()?.detail
+            #expect(detail?.contains("stops") == (changesVersion ? nil : true))
+
+            await invalidateAll()
+            try await PeerCacheTestSupport.eventually("the finding has cleared") { await finding() == nil }
+        }
+    }
+}
