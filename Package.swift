@@ -168,6 +168,12 @@ let testPrograms: [Target] = [
         name: "peercache-member",
         dependencies: ["CPeerCacheClockShift", "PeerCacheCoordination", logging, lifecycle, unixSignals]
     ),
+    // The next release of the same application. Its folder is a link to the sources above.
+    .executableTarget(
+        name: "peercache-member-next",
+        dependencies: ["CPeerCacheClockShift", "PeerCacheCoordination", logging, lifecycle, unixSignals],
+        swiftSettings: [.define("NEXT_RELEASE")]
+    ),
     .executableTarget(
         name: "peercache-sim",
         dependencies: ["PeerCacheHistories", product("ArgumentParser", of: "swift-argument-parser", trait: "Node")]
@@ -239,7 +245,7 @@ package.targets = cTargets + pureModules + modules + testSupport + testHelpers +
 // With `NonisolatedNonsendingByDefault`, an async function stays on its caller's executor, so a cache hit needs no thread hop.
 let features = ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
 for target in package.targets where target.packageAccess && !target.name.hasPrefix("C") {
-    target.swiftSettings = features.map { .enableUpcomingFeature($0) }
+    target.swiftSettings = (target.swiftSettings ?? []) + features.map { .enableUpcomingFeature($0) }
     if Context.environment["PEERCACHE_CI"] != nil { target.swiftSettings?.append(.treatAllWarnings(as: .error)) }
 }
 

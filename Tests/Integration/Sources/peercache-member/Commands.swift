@@ -32,6 +32,7 @@ struct Commands: Sendable {
     private let gated: GatedCaches?
     private let renewing: RenewingCaches?
     private let privateTypes: PrivateTypes?
+    private let releases: ReleaseCaches?
 
     init(_ peer: CachePeer) {
         self.peer = peer
@@ -41,6 +42,7 @@ struct Commands: Sendable {
         gated = Scenario.selected == .loading ? GatedCaches(peer) : nil
         renewing = Scenario.selected == .renewal ? RenewingCaches(peer) : nil
         privateTypes = Scenario.selected == .privateTypes ? PrivateTypes(peer) : nil
+        releases = Scenario.selected == .releases ? ReleaseCaches(peer) : nil
         strict = peer.cache("strict", key: String.self, value: String.self, options: CacheOptions(copies: 3, readFrom: 2, ackedBy: 2))
         fast = peer.cache("fast", key: String.self, value: String.self, options: CacheOptions(copies: 3, nearFor: .zero))
         near = peer.cache("near", key: String.self, value: String.self) { $0.hasSuffix("loaded") ? "0" : nil }
@@ -63,6 +65,9 @@ struct Commands: Sendable {
                 return answer
             }
             if let answer = try await derived.answer(words) {
+                return answer
+            }
+            if let answer = try await releases?.answer(words) {
                 return answer
             }
             if let answer = try await decoding?.answer(words) {

@@ -8,6 +8,8 @@ enum Scenario: String {
     case loading
     /// Adds ``PrivateTypes``.
     case privateTypes
+    /// Adds ``ReleaseCaches``.
+    case releases
     /// Adds ``RenewingCaches``.
     case renewal
     /// Adds the services of ``ShutdownServices``.

@@ -26,6 +26,7 @@ final class MemberProcess: @unchecked Sendable {
         case decoding
         case loading
         case privateTypes
+        case releases
         case renewal
         case shutdown
     }

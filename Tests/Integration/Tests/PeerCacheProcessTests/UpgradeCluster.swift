@@ -35,11 +35,21 @@ final class UpgradeCluster {
 
     /// Starts one more member. If the cluster then has at least three members, waits until they are all ready.
     func start(_ revision: Revision, scenario: MemberProcess.Scenario? = nil) async throws {
+        try await start(program: revision.rawValue, scenario: scenario)
+    }
+
+    /// Stops a member as a deploy does.
+    func stop(_ member: MemberProcess) async throws {
+        members.removeAll { $0 === member }
+        try await member.leave()
+    }
+
+    func start(program: String, scenario: MemberProcess.Scenario?) async throws {
         let added = try MemberProcess(
-            "\(revision)-\(members.count)",
+            "\(program)-\(members.count)",
             seeds: members.map(\.address),
             advertised: 0,
-            program: revision.rawValue,
+            program: program,
             timeout: 20,
             database: database,
             scenario: scenario
