@@ -72,19 +72,11 @@ extension Cache {
             guard let found, let value = decodeWithoutReload(found, of: hashedKey) else {
                 return (.keep, nil)
             }
-            if Self.isRemainingTTL(found.ttl?.duration, closeTo: newTTL) {
+            if SlidingExpiry.isCurrent(remaining: found.ttl?.duration, target: newTTL) {
                 return (.keep, value)
             }
             return (.write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)
         }
-    }
-
-    /// Whether a remaining time to live lies within the last eighth of `target`. Nil stands for a value that never expires.
-    private static func isRemainingTTL(_ remaining: Duration?, closeTo target: Duration?) -> Bool {
-        guard let remaining, let target else {
-            return remaining == target
-        }
-        return remaining <= target && remaining > target / 8 * 7
     }
 
     private func change<Result>(_ key: [UInt8], _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {

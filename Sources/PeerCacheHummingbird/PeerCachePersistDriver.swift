@@ -94,4 +94,37 @@ public struct PeerCachePersistDriver: PersistDriver {
         try await store.remove(key)
     }
 }
+
+/// Logins and logouts for hummingbird-auth's sessions. An ID is the value of the session cookie, without the key prefix.
+///
+/// That package's middleware keeps the ID that the client has sent when a user logs in. It also treats a failed read as a missing session,
+/// and then skips the removal at a logout. These methods avoid both.
+extension PeerCachePersistDriver {
+    /// Stores a user's session under a new ID, and returns that ID for the cookie. Call this instead of `setSession`.
+    /// - Parameters:
+    ///   - session: The session's data.
+    ///   - user: Identifies the user for ``logOutEverywhere(user:)``.
+    ///   - oldID: The ID that the client has sent, if any. That session is removed.
+    ///   - expires: The time to live.
+    public func logIn(_ session: some Codable & Sendable, user: String, replacing oldID: String?, expires: Duration) async throws -> String
+    {
+        try await store.begin(session, user: user, replacing: oldID, ttl: expires, prefix: sessionKeyPrefix)
+    }
+
+    /// Resets a session's time to live without changing its data, and returns whether the session existed.
+    @discardableResult
+    public func extend(_ id: String, expires: Duration) async throws -> Bool {
+        try await store.extend(sessionKeyPrefix + id, ttl: expires)
+    }
+
+    /// Removes a session, even if it could not be read. If this throws, the session may still exist, so let the request fail.
+    public func logOut(_ id: String) async throws {
+        try await store.remove(sessionKeyPrefix + id)
+    }
+
+    /// Ends all sessions that ``logIn(_:user:replacing:expires:)`` has begun for a user. If this throws, retry it.
+    public func logOutEverywhere(user: String) async throws {
+        try await store.logOutEverywhere(user: user)
+    }
+}
 #endif

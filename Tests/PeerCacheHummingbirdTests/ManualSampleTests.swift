@@ -113,15 +113,62 @@ import Testing
 
     @Test func sessionStoreLogsInAndOut() async throws {
         let user = User()
+        let oldID: String? = nil
         let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(3_600)))
 
-        let id = try await sessions.create(user)  // Log in, and send the ID in a cookie.
+        let id = try await sessions.logIn(user, user: "\(user.id)", replacing: oldID)  // Send the new ID in a cookie.
         let found = try await sessions.get(id, as: User.self)
-        try await sessions.update(id, user, ttl: sessions.ttl)  // Does nothing after a logout.
+        try await sessions.extend(id)  // Resets the expiry, and leaves the data as it is.
+        try await sessions.update(id, user)  // Does nothing after a logout.
         try await sessions.remove(id)  // Log out.
+        try await sessions.logOutEverywhere(user: "\(user.id)")
 
         #expect(found == user)
         #expect(try await sessions.get(id, as: User.self) == nil)
+    }
+
+    /// The driver's keys are those that hummingbird-auth's middleware reads.
+    @Test func loginGetsANewIDAndLogoutFailsIfItCannotRemoveTheSession() async throws {
+        let router = Router()
+        let sessions = PeerCachePersistDriver(peer, name: "sessions", options: .sessions(ttl: .seconds(43_200)))
+
+        router.post("login") { request, _ in
+            let user = try await authenticatedUser(request)
+            let oldID = request.cookies["SESSION_ID"]?.value
+            let id = try await sessions.logIn(user, user: "\(user.id)", replacing: oldID, expires: .hours(1))
+            var response = Response(status: .noContent)
+            response.setCookie(Cookie(name: "SESSION_ID", value: id, path: "/", secure: true, sameSite: .lax))
+            return response
+        }
+        router.post("logout") { request, _ in
+            if let id = request.cookies["SESSION_ID"]?.value {
+                try await sessions.logOut(id)  // Throws if the session may still exist.
+            }
+            var response = Response(status: .noContent)
+            response.setCookie(Cookie(name: "SESSION_ID", value: "", maxAge: 0, path: "/"))
+            return response
+        }
+
+        let site = Site(router)
+        func logIn() async throws -> String {
+            let response = try await site.send("/login", .post, [.cookie: "SESSION_ID=known"])
+            let cookie = try #require(response.headers[.setCookie])
+            return String(cookie.dropFirst("SESSION_ID=".count).prefix { $0 != ";" })
+        }
+        try await sessions.set(key: "hbs.known", value: User(name: "Guest"), expires: .hours(1))
+        let phone = try await logIn()
+        let laptop = try await logIn()
+        #expect(try await sessions.get(key: "hbs.known", as: User.self) == nil)
+        #expect(try await sessions.get(key: "hbs.\(phone)", as: User.self) == User())
+
+        try await site.send("/logout", .post, [.cookie: "SESSION_ID=\(phone)"])
+        #expect(try await sessions.get(key: "hbs.\(phone)", as: User.self) == nil)
+        #expect(try await sessions.extend(laptop, expires: .hours(2)))
+        try await sessions.logOutEverywhere(user: "42")
+        #expect(try await sessions.get(key: "hbs.\(laptop)", as: User.self) == nil)
+
+        await peer.stop()
+        await #expect(throws: PeerCacheError.self) { try await site.send("/logout", .post, [.cookie: "SESSION_ID=\(laptop)"]) }
     }
 
     @Test func pageIsCachedUntilItsTagIsInvalidated() async throws {

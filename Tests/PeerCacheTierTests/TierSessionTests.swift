@@ -48,6 +48,23 @@ import Testing
         }
     }
 
+    @Test func loginsAndLogoutsEverywhereSurviveARestartOfAllPeers() async throws {
+        var ids: [String] = []
+        try await withSessions(1) { _, sessions in
+            ids.append(try await sessions[0].logIn("Ada", user: "7"))
+            ids.append(try await sessions[0].logIn("Grace", user: "8"))
+            try await sessions[0].logOutEverywhere(user: "8")
+        }
+        try await withSessions(2) { _, sessions in
+            _ = try await sessions[0].logIn("Ada's second device", user: "7")
+            #expect(try await sessions[1].get(ids[0]) == "Ada")
+            #expect(try await sessions[1].entry(ids[1]) == nil)
+            store.setMode(.fails)
+            await #expect(throws: PeerCacheError.self) { try await sessions[0].logOutEverywhere(user: "7") }
+            store.setMode(.works)
+        }
+    }
+
     @Test func onlyUnsentValuesCountAsLost() async throws {
         try await withSessions(1) { peers, sessions in
             try await sessions[0].set("sent", "Ada")

@@ -9,6 +9,8 @@ struct SessionKeys {
     let plain: [UInt8]
     /// The key of the removal marker. The marker is written when a value that has an expiry is removed.
     let removalMarker: [UInt8]
+    /// The login that the session belongs to, or nil if it was stored without a user.
+    let ticket: LoginTicket?
 
     init(_ id: String) {
         plain = Array(id.utf8)
@@ -16,6 +18,7 @@ struct SessionKeys {
         // These prefix bytes never occur in UTF-8, so a client cannot pass a hash as a session ID.
         hashed = [0xFF] + hash
         removalMarker = [0xFE] + hash
+        ticket = LoginTicket(endOf: plain)
     }
 
     /// The hashed key occurs twice, because a concurrent write may move the value from the plain key to the hashed key.

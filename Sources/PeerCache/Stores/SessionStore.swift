@@ -5,10 +5,11 @@ internal import PeerCacheEngine
 ///
 /// ```swift
 /// let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(3_600)))
-/// let id = try await sessions.create(user)                 // Log in, and send the ID in a cookie.
+/// let id = try await sessions.logIn(user, user: "42")      // Send the ID in a cookie.
 /// let found = try await sessions.get(id, as: User.self)
 /// try await sessions.update(id, changedUser)               // Does nothing after a logout.
 /// try await sessions.remove(id)                            // Log out.
+/// try await sessions.logOutEverywhere(user: "42")
 /// ```
 ///
 /// Sessions are stored as JSON. Every read goes to the key's owner, so a logout is immediately visible on all instances while the owner
@@ -23,6 +24,7 @@ public struct SessionStore: Sendable {
     private static let idWordCount = 4
 
     private let cache: ByteCache
+    private let logins: UserLogins
     private let markerFailureLog = MarkerFailureLog()
 
     /// The lifetime of sessions that are stored without their own time to live.
@@ -33,12 +35,13 @@ public struct SessionStore: Sendable {
     ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
     ///   - options: The cache's options, normally ``CacheOptions/sessions(ttl:)``. `nearFor` is ignored, and `keysAreSecret` and
-    ///     `throwsIfUnreachable` are always on. In a strict cache, `update`, `writeBack` and `setIfAbsent` throw.
+    ///     `throwsIfUnreachable` are always on. In a strict cache, `logIn`, `extend`, `update`, `writeBack` and `setIfAbsent` throw.
     public init(_ peer: CachePeer, name: String = "sessions", options: CacheOptions) {
         var options = options
         options.keysAreSecret = true
         options.throwsIfUnreachable = true
         cache = ByteCache(peer, name, options: options)
+        logins = UserLogins(cache: cache)
     }
 
     // MARK: Logging in
@@ -48,16 +51,42 @@ public struct SessionStore: Sendable {
     ///   - value: The session's data.
     ///   - ttl: The time to live, or nil to use the store's ``ttl``.
     public func create(_ value: some Encodable, ttl: Duration? = nil) async throws -> String {
-        // The system's generator is cryptographically secure on all supported platforms.
-        var id = ""
-        for _ in 0..<Self.idWordCount {
-            let word = UInt64.random(in: .min ... .max)
-            id += withUnsafeBytes(of: word) { $0.hexadecimalDigits }
-        }
+        try await begin(value, user: nil, replacing: nil, ttl: ttl)
+    }
+
+    /// Stores a user's session under a new ID, and returns that ID. ``logOutEverywhere(user:)`` ends only sessions that begin this way.
+    ///
+    /// The ID is new, so someone who knew the client's earlier ID does not share the login, and a slower request cannot overwrite it.
+    /// - Parameters:
+    ///   - value: The session's data.
+    ///   - user: Identifies the user, like a primary key. The session's ID contains a hash of it.
+    ///   - oldID: The ID that the client has sent, if any. That session is removed.
+    ///   - ttl: The time to live, or nil to use the store's ``ttl``.
+    public func logIn(_ value: some Encodable, user: String, replacing oldID: String? = nil, ttl: Duration? = nil) async throws -> String {
+        try await begin(value, user: user, replacing: oldID, ttl: ttl)
+    }
+
+    /// Stores a session under a new ID, and then removes the old session. The old one therefore remains if the new one cannot be stored.
+    /// - Parameter prefix: The text that the framework puts before an ID when it calls the store. `oldID` and the result lack it.
+    package func begin(
+        _ value: some Encodable,
+        user: String?,
+        replacing oldID: String?,
+        ttl: Duration?,
+        prefix: String = ""
+    ) async throws -> String {
         let json = try StoredJSON.encode(value)
-        // The ID is new, so there is no earlier session to look up or to remove.
+        var id = SecureRandom.hexadecimalDigits(wordCount: Self.idWordCount)
         if !StoredJSON.expiresImmediately(ttl) {
-            try await withKeys(for: id) { keys in try await cache.set(keys.hashed, json, ttl: ttl) }
+            try await withDeadline {
+                if let user {
+                    id += try await logins.issueTicket(to: user, validFor: ttl).text
+                }
+                try await cache.set(SessionKeys(prefix + id).hashed, json, ttl: ttl)
+            }
+        }
+        if let oldID {
+            try await remove(prefix + oldID)
         }
         return id
     }
@@ -65,6 +94,7 @@ public struct SessionStore: Sendable {
     /// Stores a session under an ID that the framework has chosen, replacing any existing session.
     ///
     /// Use this only for a login, because it also restores a session that was just removed. To save changes, use ``update(_:_:ttl:)``.
+    /// It does not restore a session that ``logOutEverywhere(user:)`` has ended.
     /// - Parameters:
     ///   - id: The session's ID.
     ///   - value: The session's data.
@@ -76,6 +106,7 @@ public struct SessionStore: Sendable {
             return
         }
         try await withKeys(for: id) { keys in
+            guard try await logins.renew(keys.ticket, for: ttl) else { return }
             let hasPlain = try await hasValue(keys.plain)
             try await cache.set(keys.hashed, json, ttl: ttl)
             if hasPlain {
@@ -104,8 +135,11 @@ public struct SessionStore: Sendable {
     /// Returns a session's undecoded data and its remaining time to live, or nil if the session is missing or has expired.
     public func entry(_ id: String) async throws -> StoredJSON? {
         guard StoredJSON.isValidKey(id) else { return nil }
-        guard let entry = try await withKeys(for: id, find) else { return nil }
-        return StoredJSON(entry, in: cache)
+        return try await withKeys(for: id) { keys -> StoredJSON? in
+            guard let entry = try await find(keys) else { return nil }
+            guard try await logins.isValid(keys.ticket) else { return nil }
+            return StoredJSON(entry, in: cache)
+        }
     }
 
     // MARK: Saving changes
@@ -114,22 +148,45 @@ public struct SessionStore: Sendable {
     /// - Parameters:
     ///   - id: The session's ID.
     ///   - value: The session's new data.
-    ///   - ttl: The new time to live, or nil to keep the session's expiry. Pass the store's ``ttl`` to keep active sessions alive.
+    ///   - ttl: The new time to live, or nil to keep the session's expiry.
     /// - Returns: Whether the session existed.
     @discardableResult
     public func update(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws -> Bool {
         let json = try StoredJSON.encode(value)
-        guard StoredJSON.isValidKey(id) else { return false }
-
-        let change: ByteCache.Change
-        if StoredJSON.expiresImmediately(ttl) {
-            change = .remove
-        } else if let ttl {
-            change = .store(json, ttl: ttl)
-        } else {
-            change = .replace(json)
+        guard let ttl else {
+            return try await replaceData(of: id, with: json)
         }
-        return try await withKeys(for: id) { keys in try await applyIfPresent(change, to: keys) }
+        return try await renew(id, for: ttl) { _ in json }
+    }
+
+    /// Resets a session's time to live, and leaves its data as it is. Unlike ``update(_:_:ttl:)``, this cannot undo a change that another
+    /// request has made, so use it after requests that only read the session.
+    /// - Parameters:
+    ///   - id: The session's ID.
+    ///   - ttl: The new time to live, or nil to use the store's ``ttl``. Zero or less removes the session.
+    /// - Returns: Whether the session existed.
+    @discardableResult
+    public func extend(_ id: String, ttl: Duration? = nil) async throws -> Bool {
+        try await renew(id, for: ttl) { current in current }
+    }
+
+    private func replaceData(of id: String, with json: ByteBuffer) async throws -> Bool {
+        guard StoredJSON.isValidKey(id) else { return false }
+        return try await withKeys(for: id) { keys in
+            guard try await logins.isValid(keys.ticket) else { return false }
+            return try await applyIfPresent(to: keys) { _ in .replace(json) }
+        }
+    }
+
+    /// Gives an existing session a new time to live, and the data that `makeData` returns for its current data.
+    private func renew(_ id: String, for ttl: Duration?, makeData: (ByteBuffer) -> ByteBuffer) async throws -> Bool {
+        guard StoredJSON.isValidKey(id) else { return false }
+        return try await withKeys(for: id) { keys in
+            guard try await logins.renew(keys.ticket, for: ttl) else { return false }
+            return try await applyIfPresent(to: keys) { current in
+                StoredJSON.expiresImmediately(ttl) ? .remove : .store(makeData(current), ttl: ttl)
+            }
+        }
     }
 
     /// Saves data like ``update(_:_:ttl:)``, but also stores it if the ID is unused. This is for frameworks that make the same call to
@@ -140,7 +197,8 @@ public struct SessionStore: Sendable {
     public func writeBack(_ id: String, _ value: some Encodable) async throws {
         let json = try StoredJSON.encode(value)
         try await withKeys(for: id) { keys in
-            if try await applyIfPresent(.replace(json), to: keys) {
+            let isPresent = try await applyIfPresent(to: keys) { _ in .replace(json) }
+            if isPresent {
                 return
             }
             // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
@@ -161,6 +219,13 @@ public struct SessionStore: Sendable {
     public func remove(_ id: String) async throws {
         guard StoredJSON.isValidKey(id) else { return }
         try await withKeys(for: id, logOut)
+    }
+
+    /// Ends all sessions that ``logIn(_:user:replacing:ttl:)`` has begun for a user. It takes one write, however many there are.
+    ///
+    /// Instances of releases without this method still accept these sessions until they expire. If this throws, retry it.
+    public func logOutEverywhere(user: String) async throws {
+        try await logins.revokeTickets(of: user)
     }
 
     private func logOut(_ keys: SessionKeys) async throws {
@@ -226,10 +291,13 @@ public struct SessionStore: Sendable {
     // MARK: Finding a session's key
 
     /// Runs the steps of a call under one deadline, which includes the wait for the peer to start.
-    private func withKeys<Result>(for id: String, _ steps: (SessionKeys) async throws -> Result) async throws -> Result {
+    private func withDeadline<Result>(_ steps: () async throws -> Result) async throws -> Result {
         let deadline = try await cache.prepareSteps()
-        let keys = SessionKeys(id)
-        return try await Deadline.limit(to: deadline) { try await steps(keys) }
+        return try await Deadline.limit(to: deadline) { try await steps() }
+    }
+
+    private func withKeys<Result>(for id: String, _ steps: (SessionKeys) async throws -> Result) async throws -> Result {
+        try await withDeadline { try await steps(SessionKeys(id)) }
     }
 
     private func find(_ keys: SessionKeys) async throws -> ByteCache.Entry? {
@@ -251,13 +319,13 @@ public struct SessionStore: Sendable {
     }
 
     /// Atomically changes the key that has the session. Returns false if neither key has it.
-    private func applyIfPresent(_ change: ByteCache.Change, to keys: SessionKeys) async throws -> Bool {
+    private func applyIfPresent(to keys: SessionKeys, _ makeChange: (ByteBuffer) -> ByteCache.Change) async throws -> Bool {
         for key in keys.searchOrder {
             let isPresent = try await cache.change(key) { entry in
-                guard entry != nil else {
+                guard let entry else {
                     return (.keep, false)
                 }
-                return (change, true)
+                return (makeChange(entry.value), true)
             }
             if isPresent {
                 return true

@@ -1,0 +1,41 @@
+internal import PeerCacheTransport
+
+/// The end of a session ID, which names a user and the generation of that user's logins (``UserLogins``).
+///
+/// The ticket is in the ID, so that the stored data keeps the format that earlier releases read and write. A client cannot remove or change
+/// the ticket, because the session is stored under the hash of the whole ID.
+struct LoginTicket {
+    private static let marker = Array("-pclogin-".utf8)
+    /// The length of the user's hash, and that of the generation. Each has 128 bits in hexadecimal.
+    private static let fieldLength = 32
+    private static let digitsPerWord = 16
+
+    let userHash: [UInt8]
+    let generation: [UInt8]
+
+    init(userHash: [UInt8], generation: [UInt8]) {
+        self.userHash = userHash
+        self.generation = generation
+    }
+
+    /// Returns nil if the ID does not end in a ticket.
+    init?(endOf id: [UInt8]) {
+        let fieldsLength = 2 * Self.fieldLength
+        guard id.dropLast(fieldsLength).suffix(Self.marker.count).elementsEqual(Self.marker) else { return nil }
+        let fields = id.suffix(fieldsLength)
+        userHash = Array(fields.prefix(Self.fieldLength))
+        generation = Array(fields.suffix(Self.fieldLength))
+    }
+
+    /// The text to append to a session's ID.
+    var text: String { String(decoding: Self.marker + userHash + generation, as: UTF8.self) }
+
+    static func hash(of user: String) -> [UInt8] {
+        let digits = Cryptography.sha256(Array(user.utf8)).hexadecimalDigits
+        return Array(digits.utf8.prefix(fieldLength))
+    }
+
+    static func makeGeneration() -> [UInt8] {
+        Array(SecureRandom.hexadecimalDigits(wordCount: fieldLength / digitsPerWord).utf8)
+    }
+}

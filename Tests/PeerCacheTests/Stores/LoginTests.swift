@@ -1,0 +1,285 @@
+import NIOCore
+import PeerCacheTestTraits
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests extending a session, the new ID at a login, and logging out everywhere.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct LoginTests {
+    private typealias SessionData = [String: String]
+
+    /// Keeps a cookie, and runs requests as a framework's session middleware does.
+    private final class Browser {
+        var cookie: String?
+
+        @discardableResult
+        func request(_ store: SessionStore, handler: (inout SessionData) async throws -> Void = { _ in }) async throws -> SessionData {
+            var loaded: LoadedSession<SessionData>?
+            if let cookie {
+                loaded = try await store.load(cookie)
+            }
+            var data = loaded?.value ?? [:]
+            try await handler(&data)
+            if let id = try await store.save(data, over: loaded, user: { $0["user"] }) {
+                cookie = id
+            }
+            return data
+        }
+    }
+
+    private static func store(_ peer: CachePeer) -> SessionStore {
+        SessionStore(peer, options: .sessions(ttl: .seconds(600)))
+    }
+
+    /// Passes a store on the first instance and one on the last.
+    private func withStores(_ count: Int = 2, _ body: (SessionStore, SessionStore, TestCluster) async throws -> Void) async throws {
+        try await withTestCluster(count, prepare: { _ = Self.store($0) }) { cluster in
+            try await body(Self.store(cluster.peers[0]), Self.store(cluster.peers[count - 1]), cluster)
+        }
+    }
+
+    private func recordKey(of user: String) -> [UInt8] {
+        [0xFD] + LoginTicket.hash(of: user)
+    }
+
+    // MARK: Slow requests
+
+    /// After 200 seconds, the slow request also tries to extend the session.
+    @Test(arguments: [1, 2, 3], [0, 200]) func slowRequestCannotUndoALogin(count: Int, age: Int) async throws {
+        try await withStores(count) { first, second, cluster in
+            for changesData in [false, true] {
+                let browser = Browser()
+                try await browser.request(first) { $0["language"] = "en" }
+                let anonymousID = try #require(browser.cookie)
+                cluster.clock.advance(by: .seconds(age))
+                try await browser.request(first) { data in
+                    try await browser.request(second) { $0["user"] = "7" }
+                    if changesData {
+                        data["theme"] = "dark"
+                    }
+                }
+                #expect(try await browser.request(first) == ["language": "en", "user": "7"])
+                #expect(try await second.entry(anonymousID) == nil)
+            }
+        }
+    }
+
+    @Test(arguments: [0, 200]) func readOnlyRequestCannotUndoAChange(age: Int) async throws {
+        try await withStores { first, second, cluster in
+            let browser = Browser()
+            try await browser.request(first) { $0["user"] = "7" }
+            cluster.clock.advance(by: .seconds(age))
+            try await browser.request(first) { _ in try await browser.request(second) { $0["cart"] = "lamp" } }
+            #expect(try await browser.request(first)["cart"] == "lamp")
+        }
+    }
+
+    @Test(arguments: [false, true]) func slowRequestCannotUndoALogout(isEverywhere: Bool) async throws {
+        try await withStores { first, second, _ in
+            let browser = Browser()
+            try await browser.request(first) { $0["user"] = "7" }
+            let id = try #require(browser.cookie)
+            try await browser.request(first) { data in
+                if isEverywhere {
+                    try await second.logOutEverywhere(user: "7")
+                } else {
+                    try await browser.request(second) { $0["user"] = nil }
+                }
+                data["cart"] = "lamp"
+            }
+            #expect(try await browser.request(second)["user"] == nil)
+            #expect(try await second.entry(id) == nil)
+        }
+    }
+
+    // MARK: Expiry
+
+    @Test func activeSessionOutlivesItsTTLAndAnIdleOneExpires() async throws {
+        try await withStores { first, second, cluster in
+            let browser = Browser()
+            try await browser.request(first) { $0["user"] = "7" }
+            for _ in 0..<6 {
+                cluster.clock.advance(by: .seconds(500))
+                #expect(try await browser.request(second)["user"] == "7")
+            }
+            cluster.clock.advance(by: .seconds(601))
+            #expect(try await browser.request(second)["user"] == nil)
+        }
+    }
+
+    @Test func recentSessionIsNotWrittenAgain() async throws {
+        try await withStores { first, second, _ in
+            let id = try await first.logIn("Ada", user: "7")
+            let loaded = try await second.load(id, as: String.self)
+            #expect(try await second.save("Ada", over: loaded, user: { _ in "7" }) == nil)
+            #expect(!String(reflecting: loaded).contains(id))
+        }
+    }
+
+    @Test func extendSetsTheLifetimeOfExistingSessionsOnly() async throws {
+        try await withStores { first, second, cluster in
+            let long = try await first.logIn("long", user: "7")
+            #expect(try await second.extend(long, ttl: .hours(100)))
+            let short = try await first.logIn("short", user: "7", ttl: .seconds(10))
+            let ended = try await first.logIn("ended", user: "7")
+            #expect(try await second.extend(ended, ttl: .zero))
+            #expect(try await first.entry(ended) == nil)
+
+            cluster.clock.advance(by: .hours(99))
+            #expect(try await first.get(long) == "long")
+            for id in [short, ended, "", "-pclogin-", String(repeating: "x", count: 20_000)] {
+                #expect(try await !first.extend(id))
+                #expect(try await first.entry(id) == nil)
+            }
+        }
+    }
+
+    @Test func loginWithoutAnyTTLDoesNotExpire() async throws {
+        let clock = ManualClock()
+        let peer = try CachePeer.alone(clock: clock)
+        let store = SessionStore(peer, options: .cacheOnly())
+        _ = try await store.logIn("short", user: "7", ttl: .seconds(10))
+        let id = try await store.logIn("Ada", user: "7")
+        clock.advance(by: .hours(1_000))
+        #expect(try await store.get(id) == "Ada")
+    }
+
+    // MARK: Logging out everywhere
+
+    @Test(arguments: [1, 2]) func logOutEverywhereEndsOnlyTheUsersEarlierSessions(count: Int) async throws {
+        try await withStores(count) { first, second, _ in
+            async let phone = first.logIn("phone", user: "7")
+            async let laptop = second.logIn("laptop", user: "7")
+            let ids = try await [phone, laptop]
+            let other = try await first.logIn("other", user: "8")
+            for id in ids {
+                #expect(try await second.entry(id) != nil)
+            }
+
+            try await first.logOutEverywhere(user: "7")
+            let later = try await second.logIn("later", user: "7")
+            for id in ids {
+                #expect(try await !second.extend(id))
+                #expect(try await !second.update(id, "changed"))
+                try await second.writeBack(id, "changed")
+                try await second.set(id, "changed")
+                #expect(try await first.entry(id) == nil)
+            }
+            #expect(try await first.get(later) == "later")
+            #expect(try await second.get(other) == "other")
+        }
+    }
+
+    @Test func clientCannotEscapeALogoutByEditingItsID() async throws {
+        try await withStores { first, second, _ in
+            let revoked = try await first.logIn("Ada", user: "7")
+            let valid = try await first.logIn("Eve", user: "8")
+            try await first.logOutEverywhere(user: "7")
+            let randomPart = String(revoked.prefix(64))
+            #expect(try await second.entry(randomPart) == nil)
+            #expect(try await second.entry(randomPart + valid.dropFirst(64)) == nil)
+        }
+    }
+
+    @Test func loginsAndLogoutsSurviveACrashAndADeploy() async throws {
+        try await withStores(3) { first, _, cluster in
+            var ids: [String] = []
+            for user in 0..<20 {
+                ids.append(try await first.logIn(user, user: "\(user)"))
+            }
+            for user in 0..<10 {
+                try await first.logOutEverywhere(user: "\(user)")
+            }
+            try await cluster.kill(cluster.peers[0])
+            let old = cluster.peers
+            let store = Self.store(try await cluster.join())
+            for peer in old {
+                try await cluster.stop(peer)
+            }
+            for (user, id) in ids.enumerated() {
+                #expect(try await store.get(id, as: Int.self) == (user < 10 ? nil : user))
+            }
+        }
+    }
+
+    @Test func fullStoreNeverUndoesALogout() async throws {
+        let peer = try CachePeer.alone { $0.memory = .megabytes(2) }
+        let store = Self.store(peer)
+        let padding = String(repeating: "x", count: 10_000)
+        let revoked = try await store.logIn("Ada", user: "7")
+        try await store.logOutEverywhere(user: "7")
+        var ids: [String] = []
+        for user in 100..<500 {
+            ids.append(try await store.logIn(padding, user: "\(user)"))
+            #expect(try await store.entry(revoked) == nil)
+        }
+        var foundCount = 0
+        for id in ids where try await store.entry(id) != nil {
+            foundCount += 1
+        }
+        #expect((1..<ids.count).contains(foundCount), "the store is full, and has evicted only some sessions")
+    }
+
+    @Test func logOutEverywhereThrowsIfItCannotWrite() async throws {
+        try await withCluster(of: 1, configure: { $0.requestTimeout = .seconds(1) }) { peers in
+            let store = Self.store(peers[0])
+            let id = try await store.logIn("Ada", user: "7")
+            let queue = try #require(peers[0].engine.caches["sessions"]).owner.updateQueue
+            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: true, deadline: MonotonicTime(nanoseconds: .max / 2))
+            let isLocked = await queue.acquire(recordKey(of: "7"), lock)
+            try #require(isLocked)
+            await #expect(throws: PeerCacheError.self) { try await store.logOutEverywhere(user: "7") }
+            queue.release(recordKey(of: "7"), lock.token)
+
+            try await store.logOutEverywhere(user: "7")
+            #expect(try await store.entry(id) == nil)
+        }
+    }
+
+    @Test func stoppedPeerThrowsInsteadOfReportingALogout() async throws {
+        let peer = try CachePeer.alone()
+        let store = Self.store(peer)
+        let id = try await store.logIn("Ada", user: "7")
+        await peer.stop()
+        try await expectError(.shuttingDown) { _ = try await store.entry(id) }
+        try await expectError(.shuttingDown) { try await store.extend(id) }
+        try await expectError(.shuttingDown) { try await store.logOutEverywhere(user: "7") }
+    }
+
+    @Test func cancelledLoginLeavesOneOfTheSessions() async throws {
+        try await withStores { first, second, _ in
+            for user in 0..<10 {
+                let old = try await first.create("cart")
+                let login = Task { try await first.logIn("cart", user: "\(user)", replacing: old) }
+                login.cancel()
+                let id = (try? await login.value) ?? old
+                #expect(try await second.get(id) == "cart")
+            }
+        }
+    }
+
+    // MARK: Earlier releases
+
+    /// Earlier releases treat an ID as opaque, and store plain JSON under its hash.
+    @Test func sessionsAreSharedWithEarlierReleases() async throws {
+        try await withStores { first, _, cluster in
+            let earlier = ByteCache(cluster.peers[1], "sessions")
+            let id = try await first.logIn("Ada", user: "7")
+            #expect(try await earlier.get(SessionKeys(id).hashed)?.value == ByteBuffer(string: #""Ada""#))
+
+            try await earlier.set(SessionKeys(id).hashed, ByteBuffer(string: #""Grace""#), ttl: .seconds(600))
+            #expect(try await first.get(id) == "Grace")
+            try await first.logOutEverywhere(user: "7")
+            #expect(try await first.entry(id) == nil)
+
+            let browser = Browser()
+            browser.cookie = "earlier"
+            try await earlier.set(SessionKeys("earlier").hashed, ByteBuffer(string: #"{"user":"8"}"#), ttl: .seconds(100))
+            #expect(try await browser.request(first) == ["user": "8"])
+            #expect(browser.cookie == "earlier")
+        }
+    }
+}
