@@ -24,8 +24,8 @@ extension CachePeerConfiguration {
     /// cannot join, so no secret is needed.
     ///
     /// Instances join each other only if the same user runs them from the same checkout. Outside a checkout, a debug build joins
-    /// that user's instances in its own directory, and a release build joins that user's other release builds. These restrictions do not
-    /// apply if you set ``discovery`` or change the host of ``bind``.
+    /// that user's instances in its own directory, and a release build joins that user's other release builds. Peers in a test runner join
+    /// only those of the same process. These restrictions do not apply if you set ``discovery`` or change the host of ``bind``.
     ///
     /// ``fromEnvironment(cluster:environment:logger:)`` does the same if no variables are set, and also works in production.
     /// - Parameter cluster: The cluster's name. Defaults to the program's name, so that different programs form separate clusters.

@@ -46,6 +46,9 @@ public struct CachePeerConfiguration: Sendable {
     /// Whether `discovery` lists the loopback ports that development mode has chosen. They may be unused, or belong to other programs.
     var isInDevelopmentMode: Bool { developmentScope != nil }
 
+    /// Whether the application is expected to run the singletons that it creates. ``CacheProcess`` skips them in commands and tests.
+    var runsServices = true
+
     /// How peers authenticate: `.sharedSecret`, `.mutualTLS` or `.insecure`. Required unless `bind` is a loopback address.
     public var security: Security?
 

@@ -23,6 +23,8 @@ struct DevelopmentScope: Hashable, Sendable {
     /// It is nil for a release build outside a checkout. Such a build may be in production on one machine, with a new directory for each
     /// deploy. Every deploy would otherwise start a separate cluster and lose all sessions.
     let directory: String?
+    /// The process's ID if it runs tests. Tests have their own database, although they run in the development server's checkout.
+    let testProcess: Int32?
 
     init(user: UInt32, executable: String, isReleaseBuild: Bool) {
         let components = executable.split(whereSeparator: { $0 == "/" })
@@ -31,17 +33,17 @@ struct DevelopmentScope: Hashable, Sendable {
         let isInstalled = isReleaseBuild && !FileManager.default.fileExists(atPath: "\(directory)/Package.swift")
         self.user = user
         self.directory = isInstalled ? nil : directory
+        testProcess = Executable.isTestRunner(executable) ? getpid() : nil
     }
 
     static func current(isReleaseBuild: Bool) -> DevelopmentScope {
-        #if canImport(Darwin)
-        let executable = Bundle.main.executableURL?.resolvingSymlinksInPath().path
-        #else
-        let executable = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
-        #endif
-        return DevelopmentScope(user: getuid(), executable: executable ?? "", isReleaseBuild: isReleaseBuild)
+        DevelopmentScope(user: getuid(), executable: Executable.currentPath, isReleaseBuild: isReleaseBuild)
     }
 
     /// The number that peers compare when they connect.
-    var fingerprint: UInt64 { publicHash("\(user) \(directory ?? "")") }
+    var fingerprint: UInt64 {
+        let checkout = "\(user) \(directory ?? "")"
+        guard let testProcess else { return publicHash(checkout) }
+        return publicHash("\(checkout) test \(testProcess)")
+    }
 }

@@ -51,7 +51,9 @@ public struct Singleton: Service, Sendable {
         self.peer = peer
         self.work = work
         records = peer.leaseCache("peercache.singletons")
-        status = peer.leases.singletons.state(named: name) { SingletonStatus(name: name, settings: settings, logger: peer.logger) }
+        status = peer.leases.singletons.state(named: name) {
+            SingletonStatus(name: name, settings: settings, isRunExpected: peer.runsServices, logger: peer.logger)
+        }
         status.warnIfDifferent(settings)
     }
 

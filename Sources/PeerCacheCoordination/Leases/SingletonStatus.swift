@@ -21,13 +21,15 @@ final class SingletonStatus: Sendable {
     private let name: String
     private let firstSettings: SingletonSettings
     private let logger: Logger
-    private let usage = Lock(Usage.neverRun(waited: .zero))
+    private let usage: Lock<Usage>
     private let warningLog = LogThrottle<SingletonWarning>()
 
-    init(name: String, settings: SingletonSettings, logger: Logger) {
+    /// - Parameter isRunExpected: Whether to warn if the singleton is never run.
+    init(name: String, settings: SingletonSettings, isRunExpected: Bool, logger: Logger) {
         self.name = name
         self.firstSettings = settings
         self.logger = logger
+        usage = Lock(isRunExpected ? .neverRun(waited: .zero) : .run(activeCount: 0))
     }
 
     func warnIfDifferent(_ settings: SingletonSettings) {

@@ -1,0 +1,249 @@
+import Logging
+import PeerCacheCoordination
+import PeerCacheEngine
+import PeerCacheTestTraits
+import ServiceLifecycle
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheTestSupport
+
+/// The processes use development mode on the in-memory network, as a server, a command and a test of one checkout would.
+@Suite(.simulated, .timeLimit(.minutes(1))) struct CacheProcessTests {
+    private struct ClosureService: Service {
+        let body: @Sendable () async throws -> Void
+
+        func run() async throws {
+            try await body()
+        }
+    }
+
+    private struct ServiceError: Error {}
+
+    private let log = RecordedLog()
+
+    private var warnings: [String] { log.lines.filter { $0.hasPrefix("warning") || $0.hasPrefix("error") } }
+
+    private func makeProcess(_ mode: CacheProcess.Mode, environment: [String: String] = [:]) throws -> CacheProcess {
+        try CacheProcess(cluster: "shop", mode: mode, environment: environment, logger: log.logger) { configuration in
+            configuration.eventLoopGroup = testEventLoopGroup()
+        }
+    }
+
+    private func users(_ process: CacheProcess, database: String) -> Cache<Int, String> {
+        process.peer.cache("users", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in database }
+    }
+
+    private func withServer(_ body: (CacheProcess) async throws -> Void) async throws {
+        let server = try makeProcess(.server)
+        try await server.start()
+        try await eventually("the server is ready") { server.peer.readiness.isReady }
+        try await body(server)
+        await server.stop()
+    }
+
+    // MARK: Modes
+
+    @Test func thisProcessIsDetectedAsATest() throws {
+        #expect(CacheProcess.Mode.detect(arguments: ["App", "serve"]) == .test)
+        #expect(try CacheProcess(cluster: "shop").mode == .test)
+    }
+
+    @Test func modeFollowsTheExecutableAndTheFirstArgument() {
+        func mode(_ executable: String, _ arguments: [String]) -> CacheProcess.Mode {
+            CacheProcess.Mode(executable: executable, arguments: arguments, serverCommand: "serve")
+        }
+        #expect(mode("/app/App", []) == .server)
+        #expect(mode("/app/App", ["App"]) == .server)
+        #expect(mode("/app/App", ["App", "serve", "--port", "8080"]) == .server)
+        #expect(mode("/app/App", ["App", "--port", "8080"]) == .server)
+        #expect(mode("/app/App", ["App", "migrate", "--yes"]) == .command)
+        #expect(mode("/srv/load-test-runner", []) == .server)
+        #expect(mode("/src/.build/debug/AppPackageTests.xctest", ["App", "Suite/test"]) == .test)
+        #expect(mode("/usr/libexec/swift/pm/swiftpm-testing-helper", []) == .test)
+        #expect(mode("/Library/Xcode/Agents/xctest", []) == .test)
+    }
+
+    // MARK: Tests
+
+    @Test(arguments: [false, true]) func testReadsItsOwnDatabaseBesideAServer(isStarted: Bool) async throws {
+        try await withServer { server in
+            try await users(server, database: "development").expect(1, "development")
+            let test = try makeProcess(.test)
+            if isStarted {
+                try await test.start()
+            }
+            try await users(test, database: "test").expect(1, "test")
+            #expect(test.peer.address == nil)
+
+            let start = ClusterClock.monotonicNow
+            await test.stop()
+            #expect(ClusterClock.monotonicNow - start < .milliseconds(10))
+            #expect(server.peer.snapshot().memberCount == 1)
+        }
+    }
+
+    @Test func testIgnoresTheSettingsOfAServer() async throws {
+        let tier = MemoryTierStore()
+        func makeTest() throws -> CacheProcess {
+            try CacheProcess(cluster: "shop", mode: .test, environment: ["PEERCACHE_DNS": "incomplete"]) { configuration in
+                configuration.bind.host = "0.0.0.0"
+                configuration.role = .observer
+                configuration.requiredPeers = 3
+                configuration.tier = .store(tier)
+                configuration.limits.valueBytesMax = 100
+            }
+        }
+        let test = try makeTest()
+        let sessions = SessionStore(test.peer, options: .sessions(ttl: .hours(1)))
+        let id = try await sessions.create("Ada")
+        #expect(try await sessions.get(id) == "Ada")
+        try await test.peer.cache("tiered", key: Int.self, value: Int.self, options: .init(tier: true)) { $0 }.expect(1, 1)
+        try await test.peer.cache("strict", key: Int.self, value: Int.self, options: .strict) { $0 }.expect(1, 1)
+        try await expectError(.valueTooLarge) { _ = try await sessions.create(String(repeating: "x", count: 200)) }
+        await test.stop()
+
+        let next = try makeTest()
+        #expect(try await SessionStore(next.peer, options: .sessions(ttl: .hours(1))).entry(id) == nil)
+        await next.stop()
+    }
+
+    /// Existing tests call `fromEnvironment` through the application's own setup code.
+    @Test func developmentPeerInATestRunnerDoesNotJoinTheServerOfItsCheckout() async throws {
+        var testSettings = try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:], logger: log.logger)
+        testSettings.eventLoopGroup = testEventLoopGroup()
+        let scope = try #require(testSettings.developmentScope)
+        let executable = "\(try #require(scope.directory))/.build/debug/App"
+        var serverSettings = testSettings
+        serverSettings.useDevelopmentAddresses(in: DevelopmentScope(user: scope.user, executable: executable, isReleaseBuild: false))
+
+        let peers = try [serverSettings, testSettings].map { try CachePeer(configuration: $0) }
+        for (peer, database) in zip(peers, ["development", "test"]) {
+            let users = peer.cache("users", key: Int.self, value: String.self) { _ in database }
+            try await peer.start()
+            try await eventually("the peer is ready") { peer.readiness.isReady }
+            try await users.expect(1, database)
+        }
+        for peer in peers {
+            await peer.stop()
+        }
+    }
+
+    // MARK: Commands
+
+    @Test func commandInvalidatesTheServersValuesWithoutOpeningAPort() async throws {
+        try await withServer { server in
+            let served = users(server, database: "new")
+            try await served.set(1, "old")
+            let command = try makeProcess(.command, environment: ["PEERCACHE_ADMIN": "127.0.0.1:8180"])
+            let observed = users(command, database: "unused")
+            try await command.start()
+            try await observed.expect(1, "old")
+            await observed.invalidate(1)
+            #expect(command.peer.address == nil)
+            #expect(command.peer.configuration.admin == nil)
+            #expect(server.peer.snapshot().memberCount == 1)
+            await command.stop()
+            try await served.expect(1, "new")
+        }
+        #expect(warnings == [])
+    }
+
+    @Test func commandWithoutAServerStopsPromptly() async throws {
+        let command = try makeProcess(.command)
+        let start = ClusterClock.monotonicNow
+        try await command.start()
+        await command.stop()
+        #expect(ClusterClock.monotonicNow - start < .milliseconds(500))
+        #expect(warnings == [])
+    }
+
+    @Test(arguments: [CacheProcess.Mode.command, .test]) func servicesRunOnlyInAServer(mode: CacheProcess.Mode) async throws {
+        let process = try makeProcess(mode)
+        let hasRun = Lock(false)
+        process.add(process.peer.singleton("job") {}, ClosureService { hasRun.withLock { $0 = true } })
+        #expect(process.services.count == 1)
+        try await process.start()
+        try await ClusterClock.sleep(for: .seconds(12))
+        await process.stop()
+        #expect(!hasRun.withLock { $0 })
+        #expect(!warnings.contains { $0.contains("Singleton") })
+    }
+
+    // MARK: Servers
+
+    @Test(arguments: [false, true]) func singletonFinishesItsStepBeforeTheHandoff(usesServiceGroup: Bool) async throws {
+        try await withServer { survivor in
+            let options = CacheOptions(copies: 1, nearFor: .zero)
+            let received = survivor.peer.cache("steps", key: Int.self, value: Int.self, options: options)
+            let process = try makeProcess(.server)
+            let steps = process.peer.cache("steps", key: Int.self, value: Int.self, options: options)
+            let isWorking = Lock(false)
+            let job = process.peer.singleton("job") {
+                isWorking.withLock { $0 = true }
+                try await gracefulShutdown()
+                for key in 0..<50 {
+                    try await steps.set(key, key)
+                }
+            }
+            process.add(job)
+
+            if usesServiceGroup {
+                let group = ServiceGroup(services: process.services, logger: log.logger)
+                async let running: Void = group.run()
+                try await eventually("the work starts") { isWorking.withLock { $0 } && process.peer.readiness.isReady }
+                await group.triggerGracefulShutdown()
+                try await running
+            } else {
+                try await process.start()
+                try await eventually("the work starts") { isWorking.withLock { $0 } && process.peer.readiness.isReady }
+                let stop = Task { await process.stop() }
+                stop.cancel()
+                await process.stop()
+                await stop.value
+            }
+            #expect(try await received.getMany(Array(0..<50)).count == 50)
+        }
+    }
+
+    @Test func failedServiceIsReportedAndLeavesThePeerRunning() async throws {
+        let process = try makeProcess(.server)
+        let cache = users(process, database: "Ada")
+        let failure = Lock<(any Error)?>(nil)
+        process.add(ClosureService { throw ServiceError() })
+        try await process.start { error in failure.withLock { $0 = error } }
+        try await eventually("the failure is reported") { failure.withLock { $0 is ServiceError } }
+        try await cache.expect(1, "Ada")
+        await process.stop()
+        #expect(warnings.count { $0.contains("has failed") } == 1)
+    }
+
+    @Test func serviceThatReturnsOrIsCancelledAtShutdownHasNotFailed() async throws {
+        let process = try makeProcess(.server)
+        let sleeper = ClosureService { try await cancelWhenGracefulShutdown { try await ClusterClock.sleep(for: .hours(1)) } }
+        process.add(sleeper, ClosureService {})
+        try await process.start { error in Issue.record(error) }
+        try await ClusterClock.sleep(for: .seconds(1))
+        await process.stop()
+        #expect(warnings == [])
+    }
+
+    @Test func noServiceRunsIfThePeerFailsToStartOrWasStopped() async throws {
+        let invalid = try makeProcess(.server)
+        _ = invalid.peer.cache("invalid", key: Int.self, value: Int.self, options: .init(copies: 0))
+        let stopped = try makeProcess(.server)
+        for process in [invalid, stopped] {
+            process.add(ClosureService { Issue.record("the service has run") })
+        }
+        try await expectError(.invalidConfiguration) { try await invalid.start() }
+        await stopped.stop()
+        try await stopped.start()
+        try await ClusterClock.sleep(for: .seconds(1))
+        await invalid.stop()
+    }
+
+    @Test func serviceThatIsAddedAfterTheStartIsReported() async throws {
+        try await withServer { server in server.add(ClosureService {}) }
+        #expect(warnings.count { $0.contains("call `add` before `start`") } == 1)
+    }
+}
