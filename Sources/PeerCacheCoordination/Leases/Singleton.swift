@@ -11,8 +11,8 @@ public struct Singleton: Service, Sendable {
     private static let pollInterval = TimeSpan.milliseconds(250)
     /// How long an instance waits before it competes again, after its work has ended by itself.
     private static let restartDelay = Duration.seconds(5)
-    /// How long cancelled work may continue before a warning is logged.
-    private static let cancellationWarningDelay = Duration.seconds(2)
+    /// How long cancelled work may continue before a warning is logged, and a shutdown continues without it.
+    private static let cancellationTimeout = Duration.seconds(2)
     /// A survivor may exist if a member was lost within the peer's `isolationTimeout` plus this margin.
     private static let survivorMargin = Duration.seconds(30)
 
@@ -71,7 +71,8 @@ public struct Singleton: Service, Sendable {
     /// Competes for the lease and runs the work while this instance holds it. Errors from the work are logged, and are not thrown.
     ///
     /// At a graceful shutdown, the work has until the `shutdownTimeout` to return, and is then cancelled. Cancelling the task or stopping
-    /// the peer cancels the work at once. The lease is released after the work has ended.
+    /// the peer cancels the work at once. The lease is released after the work has ended. If the work is still running two seconds
+    /// after its cancellation, a shutdown does not wait for it. The lease is then kept until the work ends or the peer stops.
     public func run() async throws {
         status.runBegan()
         defer { status.runEnded() }
@@ -270,12 +271,29 @@ public struct Singleton: Service, Sendable {
 
     // MARK: The work
 
+    /// Holds the lease until the work has ended. After a cancellation, this returns without the work if that has not ended in time.
     private func hold(_ lease: SingletonLease, as claimant: UInt64) async -> Ending {
         status.held.add(1, ordering: .relaxed)
+        let progress = HoldingProgress<Ending>()
+        // A child task would make a shutdown wait for work that ignores cancellation.
+        let holding = Task(executorPreference: LibraryExecutor.current) {
+            let ending = await holdUntilWorkEnds(lease, as: claimant, progress: progress)
+            progress.markEnded(ending)
+        }
+        await withTaskCancellationHandler {
+            await progress.waitUntilEnded()
+            await progress.waitUntilEndedOrOverdue()
+        } onCancel: {
+            holding.cancel()
+        }
+        return progress.ending ?? .shutdown
+    }
+
+    private func holdUntilWorkEnds(_ lease: SingletonLease, as claimant: UInt64, progress: HoldingProgress<Ending>) async -> Ending {
         // An unstructured task ignores the caller's cancellation. The lease must be renewed until the cancelled work has ended, or the next
         // holder could start too early.
         let renewals = Task(executorPreference: LibraryExecutor.current) { await keepRenewing(lease, as: claimant) }
-        let ending = await runWork(under: lease)
+        let ending = await runWork(under: lease, progress: progress)
         renewals.cancel()
         await renewals.value
         lease.end()
@@ -286,7 +304,7 @@ public struct Singleton: Service, Sendable {
     }
 
     /// Runs the work, and cancels it if the lease is lost or the peer stops. Returns when the work has ended.
-    private func runWork(under lease: SingletonLease) async -> Ending {
+    private func runWork(under lease: SingletonLease, progress: HoldingProgress<Ending>) async -> Ending {
         guard lease.isHeld, !isShuttingDown else { return .shutdown }
         status.events.add(.started)
         log(.info, "Singleton started on this instance")
@@ -313,23 +331,24 @@ public struct Singleton: Service, Sendable {
             group.cancelAll()
             let ending = cause(of: firstResult, under: lease)
             report(ending)
-            await waitForCancelledWork(in: &group)
+            await waitForCancelledWork(in: &group, progress: progress)
             return ending
         }
     }
 
     /// The wait has no time limit, because releasing a valid lease would let another instance start while the work still runs.
-    private func waitForCancelledWork(in group: inout TaskGroup<Ending>) async {
+    private func waitForCancelledWork(in group: inout TaskGroup<Ending>, progress: HoldingProgress<Ending>) async {
         // An unstructured task ignores the caller's cancellation.
         let warning = Task {
-            try await ClusterClock.sleep(for: Self.cancellationWarningDelay)
+            try await ClusterClock.sleep(for: Self.cancellationTimeout)
             log(
                 .warning,
                 """
-                Singleton's work is still running after cancellation, so it can block a shutdown or overlap with another instance; \
-                call `Task.checkCancellation()` in its loops
+                Singleton's work is still running after cancellation, so it can be cut off by a shutdown or overlap with another \
+                instance; call `Task.checkCancellation()` in its loops, and set a timeout for its queries
                 """
             )
+            progress.markOverdue()
         }
         await group.waitForAll()
         warning.cancel()
