@@ -155,6 +155,15 @@ groups:
         annotations:
           summary: "Change feed {{ $labels.feed }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} cannot apply {{ $value }} rows"
           description: "The rows are malformed or name an unknown cache. The holder's log has a row's ID and the reason."
+      - alert: PeerCacheFeedTriggers
+        expr: |
+          max by (cluster, region, feed) (peercache_feed_trigger_problems) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Change feed {{ $labels.feed }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} has {{ $value }} trigger problems"
+          description: "The feed may miss changes, and keeps clearing the affected caches. The holder's log names each problem and its remedy."
       - alert: PeerCacheJournalFull
         expr: |
           increase(peercache_journal_overflows_total[10m]) > 0

@@ -163,6 +163,12 @@ public struct CachePeerConfiguration: Sendable {
     /// and values are never logged. Messages do not identify the peer, so give each peer in a process a logger with its own metadata.
     public var logger = Logger(label: "peercache")
 
+    /// Turns an error of a change feed's query into text for the log. Use it for errors that hide their details, such as `PSQLError`.
+    ///
+    /// If nil, a peer in development mode logs `String(reflecting:)`. Other peers log only the error's description, because the details
+    /// can contain private values.
+    public var describeError: (@Sendable (any Error) -> String)?
+
     /// The factory that creates this peer's metrics. If nil, the global factory of swift-metrics is used.
     public var metricsFactory: (any MetricsFactory)?
 

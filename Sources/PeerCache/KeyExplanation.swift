@@ -34,6 +34,8 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     ///
     /// A peer remembers about as many drops as two fifths of its entries. The records do not move when a key gets a new owner.
     public var dropReason: String?
+    /// Whether the value has the tag that was passed to ``Cache/explain(_:tag:)``. It is nil without a tag, or without a fresh value.
+    public var hasTag: Bool?
 
     /// A one-line summary.
     public var description: String {
@@ -51,6 +53,9 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
         }
         if let ttlLeftMilliseconds {
             parts.append("ttl left \(ttlLeftMilliseconds) ms")
+        }
+        if let hasTag {
+            parts.append(hasTag ? "has the tag" : "does not have the tag")
         }
         if hasNearCopy {
             parts.append("in the local near cache")

@@ -30,7 +30,7 @@ extension HTTPFields {
         var tags: [String] = []
         var seen: Set<String> = []
         for list in self[values: .cacheTag] {
-            for part in list.split(whereSeparator: { ", \t".contains($0) }) {
+            for part in list.split(whereSeparator: \.separatesCacheTags) {
                 let tag = String(part)
                 let (isNew, _) = seen.insert(tag)
                 if isNew {
@@ -41,4 +41,9 @@ extension HTTPFields {
         return tags
     }
 }
+
+extension Character {
+    var separatesCacheTags: Bool { ", \t".contains(self) }
+}
+
 #endif

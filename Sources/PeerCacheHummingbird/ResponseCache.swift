@@ -69,6 +69,10 @@ public struct ResponseCache: Sendable {
         pages = peer.cache(name, key: String.self, value: CachedResponse.self, codec: .cachedResponse, options: options)
         pages.markInternal()
         pages.declareReloadable()
+        peer.keyTypes.withLock { keyTypes in
+            guard keyTypes[name] != nil else { return }
+            keyTypes[name] = PageFeedKey.self
+        }
     }
 
     /// Removes the page for a URL, with all its variants, on all instances. Near caches can serve it for a few more milliseconds.

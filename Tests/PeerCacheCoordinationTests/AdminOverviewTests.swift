@@ -122,6 +122,16 @@ import Testing
         }
     }
 
+    @Test func feedShowsItsTriggerProblems() async throws {
+        try await withCluster(of: 2) { peers in
+            let feed = peers[1].changeFeed("database", triggers: .sqlite([.all(table: "users", cache: "users")])) { _ in [] }
+            let running = Task { try await feed.run() }
+            defer { running.cancel() }
+            try await eventually("the check has failed") { peers[1].metric("feed_trigger_problems", "database") == 1 }
+            #expect(try await overview(of: peers[0]).contains("Change feed database has 1 trigger problem"))
+        }
+    }
+
     @Test func everyMetricThatThePageReadsIsReported() throws {
         let peer = try CachePeer.alone()
         _ = peer.rateLimiter("a", key: Int.self, limit: 1, per: .seconds(1))

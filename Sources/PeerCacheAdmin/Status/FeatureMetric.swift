@@ -14,6 +14,7 @@ enum FeatureMetric: String, CaseIterable {
     case feedRunning = "feed_running"
     case feedLagSeconds = "feed_lag_seconds"
     case feedRejected = "feed_rejected_rows"
+    case feedTriggerProblems = "feed_trigger_problems"
     case feedAcknowledged = "feed_acknowledged_rows_total"
     case feedUnconfirmed = "feed_unconfirmed_rows_total"
     case feedDatabaseFailures = "feed_database_failures_total"

@@ -11,6 +11,9 @@ extension ClusterStatus {
             if feed.rejectedRows > 0 {
                 findings.append(rejectedRows(of: feed))
             }
+            if feed.triggerProblems > 0 {
+                findings.append(triggerProblems(of: feed))
+            }
             if !feed.hasHolder, !feed.isLagging, features.missingMembers.isEmpty {
                 findings.append(missingHolder(of: feed))
             }
@@ -39,6 +42,14 @@ extension ClusterStatus {
             title: "Change feed \(feed.name) rejects \(NumberFormat.count(feed.rejectedRows, "row", "rows"))",
             detail: "A row stays in the table if it is malformed, or if the holder has not registered its cache.",
             remedy: "Unless a deploy is adding that cache, correct the trigger and delete the rows. The holder's log has details."
+        )
+    }
+
+    private func triggerProblems(of feed: FeedTotals) -> Finding {
+        .wrong(
+            title: "Change feed \(feed.name) has \(NumberFormat.count(feed.triggerProblems, "trigger problem", "trigger problems"))",
+            detail: "It may miss changes. It clears a cache at every check while one of its triggers does not work.",
+            remedy: "The holder's log names each problem. Running the feed's migration again repairs missing and disabled triggers."
         )
     }
 

@@ -7,6 +7,7 @@ struct FeedTotals {
     let hasHolder: Bool
     let lag: Duration
     let rejectedRows: Int
+    let triggerProblems: Int
     let unconfirmedRows: Int
     let databaseFailures: Int
 
@@ -21,6 +22,7 @@ extension FeatureTotals {
                 hasHolder: feedGauge(.feedRunning, of: name) > 0,
                 lag: .seconds(feedGauge(.feedLagSeconds, of: name)),
                 rejectedRows: feedGauge(.feedRejected, of: name),
+                triggerProblems: feedGauge(.feedTriggerProblems, of: name),
                 unconfirmedRows: sum(.feedUnconfirmed, of: name) ?? 0,
                 databaseFailures: sum(.feedDatabaseFailures, of: name) ?? 0
             )

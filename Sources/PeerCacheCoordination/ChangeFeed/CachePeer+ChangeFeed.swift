@@ -2,10 +2,35 @@ public import PeerCache
 internal import PeerCacheEngine
 
 extension CachePeer {
-    /// Creates a service that invalidates this peer's caches from a database table. Add it to the `ServiceGroup` after the peer, on every
-    /// instance. If an argument is invalid, a later `run()` of the peer throws.
+    /// Creates a service that invalidates this peer's caches when the database changes, and that checks its triggers. Add it to the
+    /// `ServiceGroup` after the peer, on every instance. If an argument is invalid, a later `run()` of the peer throws.
     ///
-    /// Both closures must use the primary database, allow concurrent calls, and end when they are cancelled.
+    /// - Parameters:
+    ///   - name: The name of the feed, 1...95 bytes of UTF-8. Its singleton is named `feed:` followed by this name.
+    ///   - triggers: Which tables invalidate which caches. The database needs the statements of ``ChangeFeed/Triggers/migration()``.
+    ///   - options: How the feed reads the table.
+    ///   - execute: Runs one statement on the primary database, outside any transaction. It returns the text in the only column of each
+    ///     row, which is named `value`. Up to three calls run at the same time.
+    public func changeFeed(
+        _ name: String,
+        triggers: ChangeFeed.Triggers,
+        options: ChangeFeed.Options = .init(),
+        execute: @escaping @Sendable (_ statement: String) async throws -> [String]
+    ) -> ChangeFeed {
+        let database = FeedDatabase(statements: triggers.statements, execute: execute)
+        let isValid = validate("change feed", named: name, problem: triggers.problem ?? options.problem)
+        return makeFeed(name, options: isValid ? options : .init(), checking: isValid ? database : nil) { after, limit in
+            try await database.rows(after: after, limit: limit)
+        } acknowledge: { ids in
+            try await database.delete(ids)
+        }
+    }
+
+    /// Creates a change feed for a table and triggers that you maintain yourself, for example in MySQL. Such a feed cannot check its
+    /// triggers or the types of their columns. Add it to the `ServiceGroup` after the peer, on every instance. If an argument is invalid,
+    /// a later `run()` of the peer throws.
+    ///
+    /// Both closures must use the primary database and allow concurrent calls.
     /// - Parameters:
     ///   - name: The name of the feed, 1...95 bytes of UTF-8. Its singleton is named `feed:` followed by this name.
     ///   - options: How the feed reads the table.
@@ -18,15 +43,28 @@ extension CachePeer {
         acknowledge: @escaping @Sendable (_ ids: [Int64]) async throws -> Void
     ) -> ChangeFeed {
         let isValid = validate("change feed", named: name, problem: options.problem)
+        return makeFeed(name, options: isValid ? options : .init(), checking: nil, fetch: fetch, acknowledge: acknowledge)
+    }
+
+    private func makeFeed(
+        _ name: String,
+        options: ChangeFeed.Options,
+        checking database: FeedDatabase?,
+        fetch: @escaping @Sendable (_ after: Int64, _ limit: Int) async throws -> [ChangeFeed.Row],
+        acknowledge: @escaping @Sendable (_ ids: [Int64]) async throws -> Void
+    ) -> ChangeFeed {
         let plugin = engine.plugins.first { FeedPlugin() }
         let monitor = plugin.feeds.state(named: name) { FeedMonitor(name: name, logger: logger) }
-        let table = FeedTable(options: isValid ? options : .init(), monitor: monitor, fetchRows: fetch, deleteRows: acknowledge)
+        let table = FeedTable(options: options, monitor: monitor, describeError: describeError, fetchRows: fetch, deleteRows: acknowledge)
         // An interrupted batch stays in the table for the next holder, so a shutdown need not wait for it.
         var singleton = singleton("feed:\(name)", requiresMajority: true, shutdownTimeout: .zero) {
             try await monitor.role.hold(options: table.options)
         }
         singleton.workExecutor = { LibraryExecutor.current }
         singleton.mayCompete = { monitor.role.isIdle }
-        return ChangeFeed(singleton: singleton, monitor: monitor) { FeedReader(peer: self, table: table, monitor: monitor) }
+        return ChangeFeed(singleton: singleton, monitor: monitor) {
+            let checker = database.map { TriggerChecker(peer: self, database: $0, table: table) }
+            return FeedReader(peer: self, table: table, checker: checker)
+        }
     }
 }

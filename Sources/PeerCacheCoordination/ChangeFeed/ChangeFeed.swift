@@ -33,6 +33,8 @@ public struct ChangeFeed: Service, Sendable {
         public var pollInterval: Duration
         /// The time after which a query is reported as failed and cancelled, 10 ms...1 h.
         public var queryTimeout: Duration
+        /// The pause between the checks of a feed's ``Triggers``, 100 ms...1 h.
+        public var checkInterval = Duration.seconds(10)
 
         /// Creates options. They are validated when the feed is created.
         public init(batchSize: Int = 1_000, pollInterval: Duration = .milliseconds(50), queryTimeout: Duration = .seconds(5)) {
@@ -51,6 +53,9 @@ public struct ChangeFeed: Service, Sendable {
             guard queryTimeout >= .milliseconds(10), queryTimeout <= .seconds(3600) else {
                 return "queryTimeout is \(queryTimeout); use 10 ms...1 h"
             }
+            guard checkInterval >= .milliseconds(100), checkInterval <= .seconds(3600) else {
+                return "checkInterval is \(checkInterval); use 100 ms...1 h"
+            }
             return nil
         }
     }
@@ -65,6 +70,8 @@ public struct ChangeFeed: Service, Sendable {
         public var lag = Duration.zero
         /// The rows that remain in the table because they are malformed or name an unknown cache.
         public var rejectedRows = 0
+        /// What the last check found wrong with the feed's ``Triggers``, with remedies. Only the holder checks them.
+        public var triggerProblems: [String] = []
         /// The total of rows that were invalidated and acknowledged.
         public var acknowledgedRows = 0
         /// The total of attempts to invalidate a row that were not confirmed.

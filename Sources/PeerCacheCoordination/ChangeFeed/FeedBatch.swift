@@ -14,6 +14,7 @@ struct FeedBatch {
         case unknownKind = "the kind is not 'key', 'tag' or 'all'"
         case missingValue = "the value is NULL; check the column name in the trigger"
         case invalidKey = "the value does not fit the cache's key type; check the trigger's column, or a custom type's init(keyText:)"
+        case invalidTag = "no value of the cache can have this tag; a page's tag cannot contain spaces or commas"
     }
 
     struct Target: Hashable {
@@ -21,23 +22,32 @@ struct FeedBatch {
         let kind: Kind
     }
 
+    /// The key or tag of one row.
+    struct Value {
+        /// The bytes under which the application may know it.
+        var spellings: [[UInt8]] = []
+        /// Whether it is compared as text. A key type such as `Int` parses the text instead, and rejects what it cannot parse.
+        var isText = false
+    }
+
     struct Group: Sendable {
-        let target: Target
+        var target: Target
         let cache: UntypedCache
         var ids: [Int64] = []
-        /// For each ID, the bytes of the key or tag.
-        var values: [[UInt8]] = []
+        /// The value for each ID.
+        var values: [Value] = []
 
         /// Returns the IDs of the rows whose invalidation is confirmed.
         func invalidate(on peer: CachePeer, reportingTo monitor: FeedMonitor) async -> [Int64] {
+            let spellings = values.flatMap(\.spellings)
             var failures = Invalidator.KeyFailures()
             do {
                 switch target.kind {
                 case .key:
-                    failures = try await cache.invalidator.invalidateConfirmed(keys: Set(values))
+                    failures = try await cache.invalidator.invalidateConfirmed(keys: Set(spellings))
                     try await cache.checkCanConfirmTier()
                 case .tag:
-                    try await cache.invalidator.invalidateConfirmed(tags: values.map { String(decoding: $0, as: UTF8.self) })
+                    try await cache.invalidator.invalidateConfirmed(tags: spellings.map { String(decoding: $0, as: UTF8.self) })
                 case .all:
                     try await cache.invalidator.invalidateAllConfirmed()
                     try await cache.checkCanConfirmTier()
@@ -47,7 +57,9 @@ struct FeedBatch {
                 monitor.unconfirmed(rowCount: ids.count, cache: target.cache, error: error)
                 return []
             }
-            let confirmed = zip(ids, values).compactMap { id, value in failures[value] == nil ? id : nil }
+            let confirmed = zip(ids, values).compactMap { id, value in
+                value.spellings.allSatisfy { failures[$0] == nil } ? id : nil
+            }
             if let error = failures.values.first {
                 monitor.unconfirmed(rowCount: ids.count - confirmed.count, cache: target.cache, error: error)
             }
@@ -81,6 +93,25 @@ struct FeedBatch {
         }
     }
 
+    private init() {}
+
+    /// Returns a group that clears a cache, or nil if the application has not registered it.
+    static func group(clearing cache: String, peer: CachePeer) -> Group? {
+        var batch = FeedBatch()
+        try? batch.add(ChangeFeed.Row(id: 1, cache: cache, kind: Kind.all.rawValue, value: nil), peer: peer)
+        return batch.groups.first
+    }
+
+    /// Makes groups clear their whole cache instead of their keys or tags.
+    /// - Parameter reason: Returns why a group must do so, or nil if it need not.
+    mutating func widen(reportingTo monitor: FeedMonitor, because reason: (Group) -> String?) {
+        for (index, group) in groups.enumerated() where group.target.kind != .all {
+            guard let reason = reason(group) else { continue }
+            monitor.clearsCache(insteadOf: group.target, because: reason)
+            groups[index].target = Target(cache: group.target.cache, kind: .all)
+        }
+    }
+
     private mutating func add(_ row: ChangeFeed.Row, peer: CachePeer) throws(Rejection) {
         guard let keyType = peer.keyTypes.withLock({ $0[row.cache] }) else { throw .unknownCache }
         guard let cache = peer.engine.caches[row.cache], !row.cache.hasPrefix(Self.reservedPrefix) else { throw .unknownCache }
@@ -96,17 +127,21 @@ struct FeedBatch {
         groups[index].values.append(value)
     }
 
-    private static func parse(_ text: String?, as kind: Kind, keyType: any CacheKey.Type) throws(Rejection) -> [UInt8] {
+    private static func parse(_ text: String?, as kind: Kind, keyType: any CacheKey.Type) throws(Rejection) -> Value {
         switch (kind, text) {
         case (.all, _):
-            return []
+            return Value()
         case (_, nil):
             throw .missingValue
         case (.tag, let tag?):
-            return Array(tag.utf8)
+            if let restrictions = keyType as? any TagRestrictingKey.Type, !restrictions.canBeTag(tag) {
+                throw .invalidTag
+            }
+            return Value(spellings: tag.uuidSpellings.map { Array($0.utf8) }, isText: true)
         case (.key, let key?):
             guard let bytes = keyType.keyBytes(ofText: key) else { throw .invalidKey }
-            return bytes
+            let spellings = key.uuidSpellings.compactMap { keyType.keyBytes(ofText: $0) }
+            return Value(spellings: spellings, isText: bytes.elementsEqual(key.utf8))
         }
     }
 }

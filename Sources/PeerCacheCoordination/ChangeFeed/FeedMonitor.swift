@@ -6,11 +6,15 @@ final class FeedMonitor: Sendable {
         case database
         case unconfirmed
         case rejected(FeedBatch.Rejection)
+        case trigger(problem: String)
+        case cleared(FeedBatch.Target)
     }
 
     let role = FeedRole()
     /// The backlog of the running ``FeedReader``, if there is one.
     let backlog = Lock<FeedBacklog?>(nil)
+    /// The result of the running ``TriggerChecker``'s last check.
+    let triggerProblems = Lock<[String]>([])
     private let name: String
     private let logger: Logger
     private let totals: Lock<ChangeFeed.Status>
@@ -25,6 +29,7 @@ final class FeedMonitor: Sendable {
     var status: ChangeFeed.Status {
         var status = totals.withLock { $0 }
         status.isHolder = role.isHolder
+        status.triggerProblems = triggerProblems.withLock { $0 }
         if let backlog = backlog.withLock({ $0 }) {
             status.lag = backlog.lag.duration
             status.rejectedRows = backlog.rejectedCount
@@ -36,9 +41,9 @@ final class FeedMonitor: Sendable {
         totals.withLock { $0.acknowledgedRows += rowCount }
     }
 
-    func databaseFailed(_ reason: String) {
+    func databaseFailed(_ reason: @autoclosure () -> String) {
         totals.withLock { $0.databaseFailures += 1 }
-        warn(.database, "Change feed query failed; retrying", [.reason: reason])
+        warn(.database, "Change feed query failed; retrying", [.reason: reason()])
     }
 
     func unconfirmed(rowCount: Int, cache: String, error: any Error) {
@@ -54,6 +59,22 @@ final class FeedMonitor: Sendable {
             "Change feed rejected a row, which stays in the table; correct or delete it",
             [.cache: "\(KeyText(Array(row.cache.utf8), isSecret: false))", .reason: "row \(row.id): \(rejection.rawValue)"]
         )
+    }
+
+    func checkedTriggers(problems: [String]) {
+        triggerProblems.withLock { $0 = problems }
+        for problem in problems {
+            warn(.trigger(problem: problem), "Change feed may miss changes; repair its triggers", [.reason: problem])
+        }
+    }
+
+    func clearedForNewTriggers(cache: String) {
+        let metadata: Logger.Metadata = [LogKey.name.rawValue: "\(name)", LogKey.cache.rawValue: "\(cache)"]
+        logger.info("Change feed cleared a cache, because its table or triggers are new or have changed", metadata: metadata)
+    }
+
+    func clearsCache(insteadOf target: FeedBatch.Target, because reason: String) {
+        warn(.cleared(target), "Change feed clears a whole cache instead of single keys or tags", [.cache: target.cache, .reason: reason])
     }
 
     private func warn(_ topic: Topic, _ message: Logger.Message, _ details: @autoclosure () -> [LogKey: String]) {

@@ -13,6 +13,7 @@ final class FeedPlugin: Plugin, MetricSource {
             metric("feed_running", "1 if this process holds the feed's lease") { $0.isHolder ? 1 : 0 },
             metric("feed_lag_seconds", "Time since the feed had acknowledged every valid row") { Int($0.lag.components.seconds) },
             metric("feed_rejected_rows", "Rows in the table that are malformed or name an unknown cache", \.rejectedRows),
+            metric("feed_trigger_problems", "Problems that the last check of the triggers found", \.triggerProblems.count),
             metric("feed_acknowledged_rows_total", "Rows that were invalidated and acknowledged", \.acknowledgedRows),
             metric("feed_unconfirmed_rows_total", "Attempts to invalidate a row that were not confirmed", \.unconfirmedRows),
             metric("feed_database_failures_total", "Queries that threw, timed out or returned wrong rows", \.databaseFailures),

@@ -2,22 +2,27 @@ internal import PeerCache
 internal import PeerCacheEngine
 
 /// Reads a change feed's table. One task *polls* for new rows, and tries each of them once. Another task *sweeps* the table for
-/// the rows that remain, so that retries never delay a poll.
+/// the rows that remain, so that retries never delay a poll. If the library has generated the triggers, a third task checks them.
 struct FeedReader: Sendable {
     /// The pause between sweeps if only rejected rows remain. Such a row can be corrected, or its cache can be registered later.
     private static let idleSweepInterval = TimeSpan.seconds(10)
     /// The pause between the batches of a sweep, which limits its load on the database.
     private static let sweepPause = Duration.milliseconds(20)
+    /// If more rows than this are waiting, the reader clears the caches that fill its batches, which is much faster than removing keys.
+    private static let backlogRowsMax: Int64 = 10_000
+    /// A backlog clears only the caches that have more than one in this many rows of a batch.
+    private static let backlogShareDivisor = 20
 
     private let peer: CachePeer
     private let table: FeedTable
-    private let monitor: FeedMonitor
+    private let checker: TriggerChecker?
     private let backlog: FeedBacklog
+    private var monitor: FeedMonitor { table.monitor }
 
-    init(peer: CachePeer, table: FeedTable, monitor: FeedMonitor) {
+    init(peer: CachePeer, table: FeedTable, checker: TriggerChecker?) {
         self.peer = peer
         self.table = table
-        self.monitor = monitor
+        self.checker = checker
         backlog = FeedBacklog(batchSize: table.options.batchSize)
     }
 
@@ -25,22 +30,35 @@ struct FeedReader: Sendable {
     func run() async throws {
         monitor.backlog.withLock { $0 = backlog }
         defer { monitor.backlog.withLock { $0 = nil } }
+        let lastID = try await checker?.prepare()
         try await withThrowingDiscardingTaskGroup { group in
+            group.addTask { try? await checker?.keepChecking() }
             group.addTask { try? await keepSweeping() }
-            try await keepPolling()
+            try await keepPolling(from: FeedCursor(highestID: lastID ?? 0))
             group.cancelAll()
         }
     }
 
-    private func keepPolling() async throws {
+    private func keepPolling(from cursor: FeedCursor) async throws {
+        var cursor = cursor
         var acknowledged: Set<Int64> = []
+        var isFarBehind = false
         var backoff = FeedBackoff.database
         while true {
-            let startedAt = ClusterClock.monotonicNow
-            let rows = try await table.fetch(after: backlog.pollStart)
+            let rows = try await fetch(at: &cursor)
+            let hasReachedEnd = rows.count < table.options.batchSize
+            cursor.advance(to: rows.last?.id, hasReachedEnd: hasReachedEnd)
             let hasUndeletedRows = rows.contains { acknowledged.contains($0.id) }
 
-            let batch = FeedBatch(rows.filter { !backlog.isDeferred($0.id) }, peer: peer, monitor: monitor)
+            var batch = makeBatch(rows.filter { !backlog.isDeferred($0.id) })
+            if hasReachedEnd {
+                isFarBehind = false
+            } else if !isFarBehind, let firstID = batch.groups.first(where: fillsBatches)?.ids.first {
+                isFarBehind = try await table.hasRow(beyond: firstID, by: Self.backlogRowsMax)
+            }
+            if isFarBehind {
+                batch.widen(reportingTo: monitor) { fillsBatches($0) ? "more than \(Self.backlogRowsMax) changes were waiting" : nil }
+            }
             // A poll does not wait for a slow peer, because that would delay the next rows.
             let confirmed = await invalidate(batch.groups)
             acknowledged = try await finish(batch, confirmed: confirmed)
@@ -53,11 +71,35 @@ struct FeedReader: Sendable {
                 continue
             }
             backoff = .database
-            if rows.count < table.options.batchSize {
-                backlog.caughtUp(at: startedAt)
+            if hasReachedEnd {
+                backlog.caughtUp(at: cursor.scannedAt)
                 try await ClusterClock.sleep(for: table.options.pollInterval)
             }
         }
+    }
+
+    private func fetch(at cursor: inout FeedCursor) async throws -> [ChangeFeed.Row] {
+        let scanStart = backlog.pollStart
+        let start = max(scanStart, cursor.start)
+        let startedAt = ClusterClock.monotonicNow
+        let rows = try await table.fetch(after: start)
+        if start == scanStart {
+            cursor.endScan(startedAt: startedAt)
+        }
+        return rows
+    }
+
+    private func fillsBatches(_ group: FeedBatch.Group) -> Bool {
+        group.ids.count > table.options.batchSize / Self.backlogShareDivisor
+    }
+
+    /// A row whose text may not match the application's clears its cache, because it could otherwise be acknowledged without any effect.
+    private func makeBatch(_ rows: [ChangeFeed.Row]) -> FeedBatch {
+        var batch = FeedBatch(rows, peer: peer, monitor: monitor)
+        batch.widen(reportingTo: monitor) { group in
+            group.values.contains(where: \.isText) ? checker?.ambiguity(of: group.target) : nil
+        }
+        return batch
     }
 
     private func keepSweeping() async throws {
@@ -87,7 +129,7 @@ struct FeedReader: Sendable {
             let rows = try await table.fetch(after: start)
             start = rows.last?.id ?? lastID
 
-            let batch = FeedBatch(rows.filter { $0.id <= lastID }, peer: peer, monitor: monitor)
+            let batch = makeBatch(rows.filter { $0.id <= lastID })
             // A row that is not deferred has committed late, so the healthy peers have not received it yet.
             let groups = batch.groups.filter { group in
                 group.target.kind == .key || !failedTargets.contains(group.target) || !group.ids.allSatisfy(backlog.isDeferred)

@@ -1,9 +1,10 @@
 internal import PeerCacheEngine
 
-/// Runs the application's two queries with a timeout, and reports their failures. Its methods throw only if the task is cancelled.
+/// Runs the application's queries with a timeout, and reports their failures. Its methods throw only if the task is cancelled.
 struct FeedTable: Sendable {
     let options: ChangeFeed.Options
     let monitor: FeedMonitor
+    let describeError: @Sendable (any Error) -> String
     let fetchRows: @Sendable (Int64, Int) async throws -> [ChangeFeed.Row]
     let deleteRows: @Sendable ([Int64]) async throws -> Void
 
@@ -22,6 +23,13 @@ struct FeedTable: Sendable {
         }
     }
 
+    /// Makes one attempt to find a row whose ID exceeds `id` by more than `distance`.
+    func hasRow(beyond id: Int64, by distance: Int64) async throws -> Bool {
+        guard id <= .max - distance else { return false }
+        let rows = try await query("fetch") { try await fetchRows(id + distance, 1) }
+        return rows?.isEmpty == false
+    }
+
     /// Makes one attempt to delete rows, and returns whether it succeeded.
     func acknowledge(_ ids: [Int64]) async throws -> Bool {
         guard !ids.isEmpty else { return true }
@@ -31,26 +39,23 @@ struct FeedTable: Sendable {
         return true
     }
 
-    /// Returns nil if the query fails. A query that ignores its cancellation is reported and then awaited, so that queries cannot pile up.
-    private func query<Output: Sendable>(_ name: String, _ body: @escaping @Sendable () async throws -> Output) async throws -> Output? {
+    /// Returns nil if the query fails. A query that ignores its timeout is reported and then awaited, so that queries cannot pile up.
+    ///
+    /// The query is not a child task, because some drivers ignore cancellation. If the feed stops, it cancels the query and abandons it.
+    func query<Output: Sendable>(_ name: String, _ body: @escaping @Sendable () async throws -> Output) async throws -> Output? {
         try Task.checkCancellation()
-        return try await withThrowingTaskGroup(of: Output?.self) { group in
-            defer { group.cancelAll() }
-            group.addTask { try await body() }
-            group.addTask {
-                try await ClusterClock.sleep(for: options.queryTimeout)
-                return nil
-            }
-            do {
-                if let first = try await group.next(), let output = first {
-                    return output
-                }
-                monitor.databaseFailed("\(name) did not return within queryTimeout (\(options.queryTimeout))")
-            } catch {
-                try Task.checkCancellation()
-                monitor.databaseFailed("\(name) threw \(error)")
-            }
-            return nil
+        let running = RunningQuery(body)
+        defer { running.cancel() }
+        switch try await running.result(until: ClusterClock.monotonicNow + TimeSpan(options.queryTimeout)) {
+        case .success(let output):
+            return output
+        case .failure(let error):
+            monitor.databaseFailed("\(name) threw \(describeError(error))")
+        case nil:
+            monitor.databaseFailed("\(name) did not return within queryTimeout (\(options.queryTimeout))")
+            running.cancel()
+            _ = try await running.result(until: .distantFuture)
         }
+        return nil
     }
 }

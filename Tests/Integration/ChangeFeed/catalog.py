@@ -13,6 +13,7 @@ PRESENT_IDS = range(1, 25)
 ABSENT_IDS = range(25, 29)
 IDS = [*PRESENT_IDS, *ABSENT_IDS]
 CATEGORIES = range(8)
+RAISE_PRICES = "UPDATE products SET price = price + 1"
 # The default of `CacheOptions.nearFor`. A near cache may serve the old value for this long after a confirmed invalidation.
 NEAR_SECONDS = 1
 
@@ -39,12 +40,12 @@ def insert_sql(ids: Iterable[int], price: int = 100) -> str:
     return f"INSERT INTO products VALUES {', '.join(rows)}"
 
 
-def triggers_sql(cache: str, column: str) -> str:
-    """Connects another cache to the manual's trigger function."""
+def triggers_sql(cache: str, column: str, table: str = "products") -> str:
+    """Connects a cache to the function in `hand-written.sql`."""
     return f"""
-        CREATE TRIGGER {cache}_changed AFTER INSERT OR UPDATE OR DELETE ON products
+        CREATE TRIGGER {cache}_changed AFTER INSERT OR UPDATE OR DELETE ON {table}
             FOR EACH ROW EXECUTE FUNCTION peercache_changed('{cache}', 'key', '{column}');
-        CREATE TRIGGER {cache}_truncated AFTER TRUNCATE ON products EXECUTE FUNCTION peercache_changed('{cache}', 'all')
+        CREATE TRIGGER {cache}_truncated AFTER TRUNCATE ON {table} EXECUTE FUNCTION peercache_changed('{cache}', 'all')
     """
 
 

@@ -10,13 +10,14 @@ from waiting import TIMEOUT_SECONDS, Failure
 
 
 class Instance:
-    def __init__(self, program: Path, release: str, environment: dict[str, str], log: Path) -> None:
+    def __init__(self, program: Path, release: str, check_seconds: float, environment: dict[str, str], log: Path) -> None:
         self.name = log.stem
         self.release = release
         self.address = environment["PEERCACHE_BIND"]
         self.log = log
+        command = [str(program), release, str(check_seconds)]
         with log.open("w") as errors:
-            self.process = subprocess.Popen([program, release], env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors)
+            self.process = subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors)
 
     def send(self, command: str, **arguments: object) -> None:
         assert self.process.stdin

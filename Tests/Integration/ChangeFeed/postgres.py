@@ -89,6 +89,7 @@ class Postgres:
 
     def start(self) -> None:
         settings = ["--listen_addresses=127.0.0.1", "--unix_socket_directories=", f"--lock_timeout={TIMEOUT_SECONDS}s"]
+        settings += ["--wal_level=logical", "--client_min_messages=warning"]
         self._server = self._launch("postgres", "-D", "data", *settings)
         wait_until("PostgreSQL accepts connections", self._is_ready)
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from catalog import (
     ABSENT_IDS,
     IDS,
+    RAISE_PRICES,
     code,
     differences,
     expect_fresh,
@@ -16,16 +17,11 @@ from catalog import (
     warm,
 )
 from instance import Instance
-from service import WITHOUT_TRIGGERS, Service
-from waiting import Failure, wait_until
+from service import DISCARD_CHANGES, Service
+from trigger_scenarios import TRIGGER_SCENARIOS
+from waiting import expect, wait_until
 
-RAISE_PRICES = "UPDATE products SET price = price + 1"
 OUTBOX_IDS = "SELECT id FROM peercache_changes ORDER BY id"
-
-
-def expect(condition: object, problem: str) -> None:
-    if not condition:
-        raise Failure(problem)
 
 
 def delay_acknowledgements(service: Service, *, is_enabled: bool) -> None:
@@ -35,7 +31,7 @@ def delay_acknowledgements(service: Service, *, is_enabled: bool) -> None:
 
 def without_triggers(service: Service) -> None:
     """Shows that the other scenarios can fail, because values and absences stay stale unless the feed invalidates them."""
-    service.database.execute(f"{WITHOUT_TRIGGERS} {RAISE_PRICES}; {insert_sql(ABSENT_IDS)}")
+    service.database.execute(f"BEGIN; {RAISE_PRICES}; {insert_sql(ABSENT_IDS)}; {DISCARD_CHANGES}; COMMIT")
     stale = differences(service)
     caches = {difference.cache for difference in stale}
     expect(caches == {"products", "names", "codes", "lists", "pages"}, f"Only these caches kept their values: {caches}")
@@ -124,7 +120,7 @@ def killed_holder(service: Service) -> None:
         holder.kill()
         expect(session.execute(OUTBOX_IDS), "The rows were acknowledged before the kill.")
         warm(service)
-        session.execute(f"{WITHOUT_TRIGGERS} {RAISE_PRICES} WHERE id % 2 = 0; COMMIT")
+        session.execute(f"{RAISE_PRICES} WHERE id % 2 = 0; {DISCARD_CHANGES}; COMMIT")
     service.database.execute(f"{RAISE_PRICES} WHERE id % 2 = 1")
     delay_acknowledgements(service, is_enabled=False)
 
@@ -170,7 +166,7 @@ def replace(service: Service, old: Instance) -> None:
 
 
 def rolling_deploy(service: Service) -> None:
-    """The next release replaces all instances under writes. Its migration adds a trigger for a cache that the old release lacks."""
+    """The next release replaces all instances under writes. It adds a hand-written trigger for a cache that the old release lacks."""
     service.database.execute(triggers_sql("offers", "id"))
     service.database.execute(f"{RAISE_PRICES} WHERE id = 1")
     wait_until("the feed reports the unknown cache", lambda: service.total("rejectedRows"))
@@ -191,6 +187,7 @@ SCENARIOS = {
         out_of_order_commits,
         rollbacks,
         malformed_rows,
+        *TRIGGER_SCENARIOS,
         database_restart,
         killed_holder,
         paused_peer,

@@ -1,9 +1,11 @@
-"""A service with several instances, and a database that was set up with the manual's SQL. The test and the benchmark both use it."""
+"""A service with several instances, and a database with the generated triggers. The test and the benchmark both use it."""
 
 import contextlib
+import json
 import re
 import secrets
 import signal
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -15,14 +17,16 @@ from postgres import REPOSITORY, Postgres, temporary_postgres
 from waiting import Failure, wait_until
 
 MANUAL = REPOSITORY / "docs/change-feed.md"
-PRODUCTS_TABLE = "CREATE TABLE products (id bigint PRIMARY KEY, category integer, price integer NOT NULL, name text, code uuid)"
-# Statements after this one fire no triggers, so the feed does not learn of their changes.
-WITHOUT_TRIGGERS = "SET session_replication_role = replica;"
+SCHEMA_SQL = Path(__file__).with_name("schema.sql").read_text(encoding="utf-8")
+HAND_WRITTEN_SQL = Path(__file__).with_name("hand-written.sql").read_text(encoding="utf-8")
+# Deletes what the current transaction's triggers have recorded, so the feed does not learn of its changes.
+DISCARD_CHANGES = "DELETE FROM peercache_changes WHERE xmin = pg_current_xact_id()::xid"
 STORE_MEBIBYTES = 16
 LOG_LINES_AFTER_FAILURE = 25
 
 
 def manual_sql() -> str:
+    """Returns the manual's privileges for the role `feed`."""
     section = MANUAL.read_text(encoding="utf-8").partition("\n## PostgreSQL\n")[2].partition("\n## ")[0]
     blocks = re.findall(r"^```sql\n(.*?)^```", section, flags=re.MULTILINE | re.DOTALL)
     if not blocks:
@@ -31,16 +35,34 @@ def manual_sql() -> str:
 
 
 class Service:
-    def __init__(self, program: Path, database: Postgres, logs: Path) -> None:
+    def __init__(self, program: Path, release: str, check_seconds: float, database: Postgres, logs: Path) -> None:
         self.database = database
+        statements = json.loads(subprocess.check_output([program, release, "statements"]))
+        self.migration_sql = ";\n".join(statements["migration"])
+        self.reversal_sql = ";\n".join(statements["reversal"])
         # The instances that a load balancer would use. A scenario removes an instance before it stops it.
         self.instances: list[Instance] = []
         self._started: list[Instance] = []
         self._program = program
+        self._release = release
+        self._check_seconds = check_seconds
         self._logs = logs
         self._secret = secrets.token_hex()
 
-    def launch(self, release: str = "current") -> Instance:
+    def install(self) -> None:
+        self.database.execute(f"{self.migration_sql};\n{manual_sql()}")
+
+    def await_first_check(self) -> None:
+        """Waits until the feed has cleared the caches of all rules, which it does once after their migration."""
+        unchecked = "SELECT proname FROM pg_proc WHERE proname ~ '^peercache_(key|tag|all)_' EXCEPT SELECT name FROM peercache_triggers"
+        wait_until("the feed has checked its triggers", lambda: not self.database.execute(unchecked))
+
+    def add_deleted_changes(self, count: int) -> None:
+        """Leaves the table as if the feed had acknowledged this many rows."""
+        insert = f"INSERT INTO peercache_changes (cache, kind, value) SELECT 'products', 'key', generate_series(1, {count})"
+        self.database.execute(f"BEGIN; {insert}; {DISCARD_CHANGES}; COMMIT; ANALYZE peercache_changes")
+
+    def launch(self, release: str) -> Instance:
         """Starts a process, without waiting for it or adding it to `instances`."""
         name = f"instance-{len(self._started) + 1}"
         address = f"127.0.0.1:{free_port()}"
@@ -52,13 +74,13 @@ class Service:
             PEERCACHE_SECRET=self._secret,
             PEERCACHE_MEMORY=f"{STORE_MEBIBYTES}MB",
         )
-        instance = Instance(self._program, release, environment, self._logs / f"{name}.log")
+        instance = Instance(self._program, release, self._check_seconds, environment, self._logs / f"{name}.log")
         self._started.append(instance)
         return instance
 
     def scale_to(self, count: int) -> None:
         while len(self.instances) < count:
-            self.instances.append(self.launch())
+            self.instances.append(self.launch(self._release))
         wait_until(f"{count} instances are ready and own keys", self._is_formed)
 
     def holder(self) -> Instance:
@@ -82,7 +104,7 @@ class Service:
 
 
 @contextlib.contextmanager
-def temporary_service(program: Path) -> Iterator[Service]:
+def temporary_service(program: Path, release: str, check_seconds: float) -> Iterator[Service]:
     """Yields a service that has no instances yet. After a `Failure`, it prints the end of each log and exits with status 1."""
     # Exiting unwinds the stack. Otherwise the database and paused instances would outlive this process.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -91,9 +113,14 @@ def temporary_service(program: Path) -> Iterator[Service]:
     with tempfile.TemporaryDirectory(prefix="peercache-feed-") as folder:
         logs = Path(folder)
         try:
-            with temporary_postgres(logs / "postgres.log") as database, contextlib.closing(Service(program, database, logs)) as service:
-                database.execute(PRODUCTS_TABLE)
-                database.execute(manual_sql())
+            with (
+                temporary_postgres(logs / "postgres.log") as database,
+                contextlib.closing(Service(program, release, check_seconds, database, logs)) as service,
+            ):
+                database.execute(f"CREATE ROLE feed LOGIN PASSWORD '{database.environment['PGPASSWORD']}'")
+                # The migration must accept the table of a database that has hand-written triggers.
+                database.execute(SCHEMA_SQL + HAND_WRITTEN_SQL)
+                service.install()
                 yield service
         except Failure as failure:
             for log in sorted(logs.iterdir()):

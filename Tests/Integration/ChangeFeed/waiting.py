@@ -15,6 +15,11 @@ class Failure(Exception):
     """An expectation was not met."""
 
 
+def expect(condition: object, problem: str) -> None:
+    if not condition:
+        raise Failure(problem)
+
+
 def wait_until(description: str, condition: Callable[[], Result | None]) -> Result:
     """Calls `condition` until its result is true, and returns that result."""
     deadline = time.monotonic() + TIMEOUT_SECONDS

@@ -1,15 +1,31 @@
 import Foundation
 import PeerCache
+import PeerCacheCoordination
 
 /// The service's caches. Values and absences outlive any test, so a missed invalidation stays visible.
 struct Catalog: Sendable {
     enum Release: String {
         case current
-        /// This release adds the cache `offers`.
+        /// This release adds the cache `offers`, which the script connects to hand-written triggers.
         case next
+        /// This release has only the rule for the products' IDs.
+        case benchmark
+
+        var triggers: ChangeFeed.Triggers {
+            var rules: [ChangeFeed.Rule] = [.key(table: "products", column: "id", cache: "products")]
+            if self != .benchmark {
+                rules += [
+                    .key(table: "products", column: "name", cache: "names"),
+                    .key(table: "products", column: "code", cache: "codes"),
+                    .tag(table: "products", column: "category", prefix: "category:", cache: "lists"),
+                ]
+                rules += Samples.rules
+            }
+            return .postgreSQL(rules)
+        }
     }
 
-    private static let lifetime = Duration.seconds(86_400)
+    static let lifetime = Duration.seconds(86_400)
 
     /// A product's price by its ID, its name and its UUID.
     private let products: Cache<Int, String>
@@ -20,6 +36,7 @@ struct Catalog: Sendable {
     /// Values that are derived from `products`.
     private let pages: Cache<Int, String>
     private let offers: Cache<Int, String>?
+    private let samples: Samples
 
     init(peer: CachePeer, release: Release) throws {
         let database = try Database()
@@ -34,6 +51,7 @@ struct Catalog: Sendable {
         products = prices("products", by: "id")
         names = prices("names", by: "name")
         codes = prices("codes", by: "code")
+        samples = Samples(peer: peer, database: database)
         offers = release == .next ? prices("offers", by: "id") : nil
 
         lists = peer.cache("lists", key: Int.self, value: String.self, codec: .json, options: options) { category, _ in
@@ -63,7 +81,7 @@ struct Catalog: Sendable {
         case "offers":
             try await get(keys.compactMap { Int($0) }, from: offers)
         default:
-            throw Failure("There is no cache \(cache).")
+            try await get(keys, from: samples.caches[cache])
         }
     }
 
@@ -74,7 +92,7 @@ struct Catalog: Sendable {
     }
 
     private func get<Key>(_ keys: [Key], from cache: Cache<Key, String>?) async throws -> [String?] {
-        guard let cache else { throw Failure("Only the next release has this cache.") }
+        guard let cache else { throw Failure("This release has no such cache.") }
         let values = try await cache.getMany(keys)
         return keys.map { values[$0] }
     }

@@ -20,6 +20,7 @@ struct Commands: Sendable {
         var loads: Int
         var isHolder: Bool
         var rejectedRows: Int
+        var triggerProblems: [String]
         var databaseFailures: Int
         var delayedDeletions: Int
     }
@@ -28,7 +29,7 @@ struct Commands: Sendable {
 
     let peer: CachePeer
     let catalog: Catalog
-    let outbox: OutboxTable
+    let connection: FeedConnection
     let feed: ChangeFeed
 
     func answer(_ line: String) async {
@@ -53,7 +54,7 @@ struct Commands: Sendable {
             }
             return DispatchTime.now().uptimeNanoseconds
         case .delayDeletions(let isEnabled):
-            outbox.delaysDeletions.store(isEnabled, ordering: .relaxed)
+            connection.delaysDeletions.store(isEnabled, ordering: .relaxed)
             return isEnabled
         }
     }
@@ -67,8 +68,9 @@ struct Commands: Sendable {
             loads: snapshot.caches.values.reduce(0) { $0 + Int($1.loads) },
             isHolder: feedStatus.isHolder,
             rejectedRows: feedStatus.rejectedRows,
+            triggerProblems: feedStatus.triggerProblems,
             databaseFailures: feedStatus.databaseFailures,
-            delayedDeletions: outbox.delayedDeletions.load(ordering: .relaxed)
+            delayedDeletions: connection.delayedDeletions.load(ordering: .relaxed)
         )
     }
 

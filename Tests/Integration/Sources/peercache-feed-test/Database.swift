@@ -7,11 +7,14 @@ final class Database: @unchecked Sendable {
     typealias Row = [String?]
 
     private let library: LibPQ
+    private let settings: String
     /// The calls of libpq block, so they must not run on Swift's thread pool.
     private let queue = DispatchQueue(label: "database")
     private var connection: LibPQ.Handle = nil
 
-    init() throws {
+    /// - Parameter settings: A connection string that overrides the variables.
+    init(settings: String = "") throws {
+        self.settings = settings
         library = try LibPQ()
     }
 
@@ -34,7 +37,7 @@ final class Database: @unchecked Sendable {
         if connection != nil, let rows = try? execute(sql) {
             return rows
         }
-        connection = library.connect("")
+        connection = library.connect(settings)
         return try execute(sql)
     }
 

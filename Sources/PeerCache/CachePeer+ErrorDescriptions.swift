@@ -1,0 +1,12 @@
+extension CachePeer {
+    /// Turns an error of the application's code into text for the log. The closure does not retain the peer.
+    package var describeError: @Sendable (any Error) -> String {
+        if let describeError = configuration.describeError {
+            return describeError
+        }
+        if configuration.isInDevelopmentMode {
+            return { String(reflecting: $0) }
+        }
+        return { String(describing: $0) }
+    }
+}

@@ -1,0 +1,75 @@
+/// The SQL of a change feed in one database's dialect. A query returns one text column named `value`, which holds JSON.
+protocol FeedStatements: Sendable {
+    var rules: [ChangeFeed.Rule] { get }
+    /// The table that the triggers fill.
+    var changesTable: String { get }
+    /// The table with the version of each rule's triggers for which the cache was last cleared.
+    var versionsTable: String { get }
+    var migration: [String] { get }
+    var reversal: [String] { get }
+    /// A query that returns a ``TriggerReport`` for each rule.
+    var inspection: String { get }
+    /// An expression that encodes a row of ``changesTable`` as a JSON object.
+    var rowAsJSON: String { get }
+
+    /// Returns why the dialect cannot express a rule, or nil if it can.
+    func problem(with rule: ChangeFeed.Rule) -> String?
+    func literal(_ text: String) -> String
+}
+
+extension FeedStatements {
+    func fetch(after start: Int64, limit: Int) -> String {
+        "SELECT \(rowAsJSON) AS value FROM \(changesTable) WHERE id > \(start) ORDER BY id LIMIT \(limit)"
+    }
+
+    func delete(_ ids: [Int64]) -> String {
+        let list = ids.map { String($0) }.joined(separator: ",")
+        return "DELETE FROM \(changesTable) WHERE id IN (\(list))"
+    }
+
+    func record(_ report: TriggerReport) -> String {
+        """
+        INSERT INTO \(versionsTable) (name, version) VALUES (\(literal(report.name)), \(literal(report.versionToRecord)))
+        ON CONFLICT (name) DO UPDATE SET version = excluded.version
+        """
+    }
+
+    var createVersionsTable: String {
+        "CREATE TABLE IF NOT EXISTS \(versionsTable) (name text PRIMARY KEY, version text NOT NULL)"
+    }
+
+    /// Returns a statement that fails if the rule's column does not exist. Neither database checks that when it creates a trigger.
+    func requireColumn(of rule: ChangeFeed.Rule) -> [String] {
+        guard let column = rule.column else { return [] }
+        return ["SELECT source.\(identifier(column)) AS value FROM \(table(of: rule)) AS source LIMIT 0"]
+    }
+
+    /// The rules as the rows of a `VALUES` list, with their names, schemas, tables and columns.
+    var ruleRows: String {
+        let rows = rules.map { rule in
+            let fields = [rule.name, rule.schema, rule.table, rule.column].map { $0.map(literal) ?? "NULL" }
+            return "(\(fields.joined(separator: ", ")))"
+        }
+        return rows.joined(separator: ", ")
+    }
+
+    func table(of rule: ChangeFeed.Rule) -> String {
+        [rule.schema, rule.table].compactMap { $0.map(identifier) }.joined(separator: ".")
+    }
+
+    func identifier(_ name: String) -> String {
+        "\"\(doubling("\"", in: name))\""
+    }
+
+    /// Escapes a character by writing it twice. It compares scalars, because a quote and a combining accent form one `Character`.
+    func doubling(_ special: Unicode.Scalar, in text: String) -> String {
+        var escaped = ""
+        for scalar in text.unicodeScalars {
+            escaped.unicodeScalars.append(scalar)
+            if scalar == special {
+                escaped.unicodeScalars.append(scalar)
+            }
+        }
+        return escaped
+    }
+}

@@ -1,0 +1,65 @@
+extension PostgreSQLStatements {
+    /// The types whose equal values have the same text, apart from the case of a UUID. Enumerations and domains are handled separately.
+    private static let unambiguousTypes = "{int2,int4,int8,text,varchar,uuid,bool}"
+
+    /// The query reads only the catalog and the feed's own tables, so it neither locks the rules' tables nor needs privileges on them.
+    ///
+    /// A version includes the `xmin` of the catalog's rows, which reveals a trigger that was disabled and enabled between two checks.
+    /// A plain `ENABLE TRIGGER` does not fire for logical replication, so it counts as enabled only if the table has no subscription.
+    var inspection: String {
+        """
+        WITH RECURSIVE rules (name, schema_name, table_name, column_name) AS (VALUES \(ruleRows)),
+        roots AS (
+            SELECT DISTINCT rules.*, pg_class.oid AS table_id FROM rules
+            LEFT JOIN pg_namespace ON nspname = schema_name
+            LEFT JOIN pg_class ON relnamespace = pg_namespace.oid AND relname = table_name
+        ),
+        partitions AS (
+            SELECT name, table_id FROM roots
+            UNION
+            SELECT name, inhrelid FROM partitions
+            JOIN pg_inherits ON inhparent = table_id
+            JOIN pg_class ON pg_class.oid = inhrelid AND relispartition
+        ),
+        expected (name, table_id, trigger_name) AS (
+            SELECT name, table_id, name FROM partitions
+            UNION ALL
+            SELECT name, table_id, name || '_truncate' FROM roots
+        ),
+        triggers AS (
+            SELECT name,
+                bool_and(pg_trigger.oid IS NOT NULL) AS are_present,
+                bool_and(tgenabled = 'A' OR tgenabled = 'O' AND table_id NOT IN (SELECT srrelid FROM pg_subscription_rel)) AS are_enabled,
+                string_agg(concat(pg_trigger.oid, ':', pg_trigger.xmin), ',' ORDER BY pg_trigger.oid) AS version
+            FROM expected LEFT JOIN pg_trigger ON tgrelid = table_id AND tgname = trigger_name::name
+            GROUP BY name
+        )
+        SELECT json_build_object(
+            'name', name,
+            'problem', CASE
+                WHEN row_security_active(\(literal(changesTable))) OR row_security_active(\(literal(versionsTable))) THEN 'hiddenRows'
+                WHEN table_id IS NULL THEN 'missingTable'
+                WHEN column_name IS NOT NULL AND attname IS NULL THEN 'missingColumn'
+                WHEN NOT are_present THEN 'missingTrigger'
+                WHEN NOT are_enabled THEN 'disabledTrigger'
+            END,
+            'ambiguousType', CASE
+                WHEN NOT collisdeterministic THEN 'text with the collation ' || collname
+                WHEN typtype = 'e' THEN NULL
+                WHEN coalesce(nullif(typbasetype, 0), atttypid) <> ALL ('\(Self.unambiguousTypes)'::regtype[]) THEN typname::text
+            END,
+            'version', md5(concat_ws(' ', triggers.version, pg_attribute.xmin, \(literal(changesTable))::regclass::oid)),
+            'recordedVersion', recorded.version,
+            'lastID', (
+                SELECT last_value FROM pg_sequences WHERE schemaname = \(literal(schema)) AND sequencename = 'peercache_changes_id_seq'
+            )
+        )::text AS value
+        FROM roots
+        JOIN triggers USING (name)
+        LEFT JOIN \(versionsTable) AS recorded USING (name)
+        LEFT JOIN pg_attribute ON attrelid = table_id AND attname = column_name::name AND NOT attisdropped
+        LEFT JOIN pg_type ON pg_type.oid = atttypid
+        LEFT JOIN pg_collation ON pg_collation.oid = attcollation
+        """
+    }
+}

@@ -1,0 +1,83 @@
+internal import PeerCache
+internal import PeerCacheEngine
+
+/// Checks a feed's triggers while its ``FeedReader`` runs, and clears the caches that may have missed changes.
+///
+/// A cache is cleared at every check while one of its rules has a problem, and once after its triggers have changed. The database stores
+/// the last version of the triggers, so a new holder notices earlier changes, and does not clear the caches without a reason.
+final class TriggerChecker: Sendable {
+    private typealias Finding = (rule: ChangeFeed.Rule, report: TriggerReport)
+
+    private let peer: CachePeer
+    private let database: FeedDatabase
+    private let table: FeedTable
+    /// The targets whose text may not match the application's, with the reason.
+    private let ambiguities: Lock<[FeedBatch.Target: String]>
+    private var monitor: FeedMonitor { table.monitor }
+
+    init(peer: CachePeer, database: FeedDatabase, table: FeedTable) {
+        self.peer = peer
+        self.database = database
+        self.table = table
+        let unknown = database.statements.rules.map { ($0.target, "the type of \($0.summary) could not be checked yet") }
+        ambiguities = Lock(Dictionary(unknown) { first, _ in first })
+    }
+
+    /// Returns why a row's text may differ from the key or tag that it stands for, or nil if it cannot.
+    func ambiguity(of target: FeedBatch.Target) -> String? {
+        ambiguities.withLock { $0[target] }
+    }
+
+    /// Learns the columns' types before the first poll. Returns the last ID that the database has assigned, if that is known.
+    func prepare() async throws -> Int64? {
+        try await inspect()?.first?.report.lastID
+    }
+
+    /// Runs until the task is cancelled.
+    func keepChecking() async throws {
+        defer { monitor.triggerProblems.withLock { $0 = [] } }
+        while true {
+            let problems = try await check()
+            monitor.checkedTriggers(problems: problems)
+            try await ClusterClock.sleep(for: table.options.checkInterval)
+        }
+    }
+
+    /// Returns the problems. A failed check clears nothing, because the caches matter most during an outage of the database.
+    private func check() async throws -> [String] {
+        guard let findings = try await inspect() else {
+            return ["the triggers could not be checked; check the database, the migration and the privileges of the feed's role"]
+        }
+        var problems: [String] = []
+        for (rule, report) in findings {
+            // A rule for an unknown cache records no version, so it is reported at every check.
+            let hasChanged = report.versionToRecord != report.recordedVersion
+            guard hasChanged || report.problem != nil else { continue }
+            guard let group = FeedBatch.group(clearing: rule.target.cache, peer: peer) else {
+                problems.append("\(rule.summary): \(FeedBatch.Rejection.unknownCache.rawValue)")
+                continue
+            }
+            if let problem = report.problem {
+                problems.append("\(rule.summary): \(problem.message)")
+            }
+            let isCleared = await !group.invalidate(on: peer, reportingTo: monitor).isEmpty
+            guard isCleared, hasChanged, report.problem != .hiddenRows else { continue }
+            monitor.clearedForNewTriggers(cache: rule.target.cache)
+            _ = try await table.query("recording the triggers") { [database] in try await database.record(report) }
+        }
+        return problems
+    }
+
+    /// Returns nil if the query fails.
+    private func inspect() async throws -> [Finding]? {
+        let findings = try await table.query("checking the triggers") { [database] in try await database.inspectTriggers() }
+        guard let findings else { return nil }
+        var found: [FeedBatch.Target: String] = [:]
+        for (rule, report) in findings {
+            guard let type = report.ambiguousType else { continue }
+            found[rule.target] = "equal values of \(rule.summary) (\(type)) can have different text; use an integer, UUID or text column"
+        }
+        ambiguities.withLock { $0 = found }
+        return findings
+    }
+}

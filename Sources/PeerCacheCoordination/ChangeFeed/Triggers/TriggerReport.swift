@@ -1,0 +1,40 @@
+/// What the database says about the triggers of one rule.
+struct TriggerReport: Decodable, Sendable {
+    enum Problem: String, Decodable {
+        case missingTable
+        case missingColumn
+        case missingTrigger
+        case disabledTrigger
+        case hiddenRows
+
+        var message: String {
+            switch self {
+            case .missingTable:
+                "the table does not exist; correct the rule, and run the migration"
+            case .missingColumn:
+                "the column does not exist; correct the rule, and run the migration"
+            case .missingTrigger:
+                "a trigger is missing; run the migration"
+            case .disabledTrigger:
+                "a trigger is disabled; run the migration"
+            case .hiddenRows:
+                "row-level security can hide changes from the feed; disable it on peercache_changes and peercache_triggers"
+            }
+        }
+    }
+
+    /// The rule's name.
+    let name: String
+    let problem: Problem?
+    /// The column's type, if equal values of it can have different text.
+    let ambiguousType: String?
+    /// A text that changes when the table or a trigger is recreated.
+    let version: String
+    /// The version for which a feed has last cleared the cache.
+    let recordedVersion: String?
+    /// The last ID that the table of changes has assigned, if the feed may read it.
+    let lastID: Int64?
+
+    /// It includes the problem, so that the cache is cleared once more if a problem ends without a change of the triggers.
+    var versionToRecord: String { "\(version) \(problem?.rawValue ?? "intact")" }
+}
