@@ -32,7 +32,7 @@ public final class CachePeer: Service, Sendable {
     /// Held while the application registers a cache.
     let registration = Lock(())
     /// The key type of each cache that the application has registered, by the cache's name.
-    let keyTypes = Lock<[String: any CacheKey.Type]>([:])
+    package let keyTypes = Lock<[String: any CacheKey.Type]>([:])
     let fieldWatch = FieldWatch()
     let ignoredSettings = IgnoredSettingsLog()
     let refusedLoads = Lock(RefusedLoads())

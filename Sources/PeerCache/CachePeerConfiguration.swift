@@ -46,6 +46,9 @@ public struct CachePeerConfiguration: Sendable {
     /// Whether `discovery` lists the loopback ports that development mode has chosen. They may be unused, or belong to other programs.
     var isInDevelopmentMode: Bool { developmentScope != nil }
 
+    /// Whether the application is expected to run the singletons that it creates. ``CacheProcess`` skips them in commands and tests.
+    var runsServices = true
+
     /// How peers authenticate: `.sharedSecret`, `.mutualTLS` or `.insecure`. Required unless `bind` is a loopback address.
     public var security: Security?
 
@@ -167,6 +170,12 @@ public struct CachePeerConfiguration: Sendable {
     /// The logger, which receives membership changes at info level and details at debug level. Keys are truncated to 64 bytes, and secrets
     /// and values are never logged. Messages do not identify the peer, so give each peer in a process a logger with its own metadata.
     public var logger = Logger(label: "peercache")
+
+    /// Turns an error of a change feed's query into text for the log. Use it for errors that hide their details, such as `PSQLError`.
+    ///
+    /// If nil, a peer in development mode logs `String(reflecting:)`. Other peers log only the error's description, because the details
+    /// can contain private values.
+    public var describeError: (@Sendable (any Error) -> String)?
 
     /// The factory that creates this peer's metrics. If nil, the global factory of swift-metrics is used.
     public var metricsFactory: (any MetricsFactory)?
