@@ -82,7 +82,7 @@ final class ProductStore: Sendable {
         try database.execute("INSERT INTO settings VALUES ('productCount', ?)", [.integer(productCount)])
     }
 
-    var changes: ProductChanges { ProductChanges(reader: reader, writer: writer) }
+    var changes: ProductChanges { ProductChanges(database: writer) }
 
     /// Returns the product, or nil if it does not exist. Every call counts as one query, even if it fails.
     func product(_ id: Int) async throws -> Product? {

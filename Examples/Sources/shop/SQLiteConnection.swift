@@ -15,10 +15,6 @@ final class SQLiteConnection {
             Int(sqlite3_column_int64(statement, column))
         }
 
-        func isNull(at column: Int32) -> Bool {
-            sqlite3_column_type(statement, column) == SQLITE_NULL
-        }
-
         func text(at column: Int32) -> String {
             let start = sqlite3_column_text(statement, column)
             let count = Int(sqlite3_column_bytes(statement, column))
@@ -54,11 +50,6 @@ final class SQLiteConnection {
 
     func execute(_ sql: String, _ values: [Value] = []) throws {
         try firstRow(sql, values) { _ in }
-    }
-
-    /// Runs several statements that have no parameters.
-    func execute(script: String) throws {
-        try check(sqlite3_exec(handle, script, nil, nil, nil))
     }
 
     /// Returns the first column of the first row, or nil if there is no row.
