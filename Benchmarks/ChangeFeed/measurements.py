@@ -3,19 +3,21 @@
 import contextlib
 import itertools
 import math
+import os
 import random
 import re
 import resource
+import statistics
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from catalog import NEAR_SECONDS
+from catalog import NEAR_SECONDS, RAISE_PRICES, triggers_sql
 from instance import Instance
 from postgres import Session
-from service import STORE_MEBIBYTES, WITHOUT_TRIGGERS, Service
-from waiting import Failure, wait_until
+from service import STORE_MEBIBYTES, Service
+from waiting import Failure, expect, wait_until
 
 INSTANCES = 5
 # Only the latency probe changes these products. There are many, so that every instance owns some.
@@ -25,6 +27,12 @@ POLL_SECONDS = 0.05
 CHECKED_PAGES = 500
 # Tombstones can fill the store. The rest is less than a million fetched rows would take.
 GROWTH_MEBIBYTES_MAX = STORE_MEBIBYTES + 32
+BULK_ROWS = 50_000
+BULK_ROUNDS = 5
+BULK_SLOWDOWN_MAX = 3
+NEXT_CHANGE_SECONDS_MAX = 2
+DELETED_ROWS = 1_000_000
+CORE_SHARE_MAX = 0.05
 
 
 def report(load: str, measurement: str, result: str) -> None:
@@ -40,6 +48,15 @@ def report_latencies(load: str, seconds: list[float]) -> None:
 def resident_mebibytes(instance: Instance) -> float:
     pages = int(Path(f"/proc/{instance.process.pid}/statm").read_text().split()[1])
     return pages * resource.getpagesize() / 2**20
+
+
+def cpu_seconds(process_ids: list[str]) -> float:
+    ticks = 0
+    for process_id in process_ids:
+        fields = Path(f"/proc/{process_id}/stat").read_text().rpartition(")")[2].split()
+        user, system = fields[11:13]
+        ticks += int(user) + int(system)
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def updates_per_second(pgbench: subprocess.Popen[str]) -> float:
@@ -59,14 +76,15 @@ class Benchmark:
 
     def prepare(self) -> None:
         self._service.database.execute(f"""
-            DROP TRIGGER lists_changed ON products;
-            {WITHOUT_TRIGGERS}
-            INSERT INTO products (id, price) SELECT generate_series({PROBE_IDS[0]}, {self._rows}), 0;
-            VACUUM ANALYZE products;
+            INSERT INTO products (id, price) SELECT generate_series({PROBE_IDS[0]}, {max(self._rows, BULK_ROWS)}), 0;
+            CREATE SCHEMA untracked;
+            CREATE TABLE untracked.products (LIKE products INCLUDING ALL);
+            INSERT INTO untracked.products SELECT * FROM products;
+            VACUUM ANALYZE;
             CHECKPOINT
         """)
         self._service.scale_to(INSTANCES)
-        self._service.holder()
+        self._service.await_first_check()
 
     def idle(self, seconds: int) -> None:
         end = time.monotonic() + seconds
@@ -75,7 +93,7 @@ class Benchmark:
     def top_rate(self, seconds: int, clients: int, synchronous_commit: str) -> None:
         load = f"pgbench, `synchronous_commit={synchronous_commit}`"
         settings = f"-c synchronous_commit={synchronous_commit}"
-        with self._pgbench(seconds, clients, f"{settings} -c session_replication_role=replica") as pgbench:
+        with self._pgbench(seconds, clients, f"{settings} -c search_path=untracked") as pgbench:
             report(load, "updates per second without the trigger", f"{updates_per_second(pgbench):,.0f}")
 
         end = time.monotonic() + seconds
@@ -87,12 +105,56 @@ class Benchmark:
         report_latencies(load, latencies)
 
     def bulk_update(self) -> None:
-        load = f"one `UPDATE` of {self._rows:,} rows"
+        load = f"one `UPDATE` of {BULK_ROWS:,} rows"
+        untracked, tracked, delays = [], [], []
+        for _ in range(BULK_ROUNDS):
+            untracked.append(self._time_bulk_update("untracked.products"))
+            tracked.append(self._time_bulk_update("products"))
+            delays.append(self._probe())
+        without, with_trigger = statistics.median(untracked), statistics.median(tracked)
+        slowdown = with_trigger / without
+        report(load, "duration without / with the trigger", f"{without:.2f} / {with_trigger:.2f} s ({slowdown:.2f} times)")
+        report(load, "the next change: commit until all are fresh, max", f"{1000 * max(delays):,.0f} ms")
+        expect(slowdown <= BULK_SLOWDOWN_MAX, f"The trigger made the update more than {BULK_SLOWDOWN_MAX} times slower.")
+        expect(max(delays) <= NEXT_CHANGE_SECONDS_MAX, f"The next change took more than {NEXT_CHANGE_SECONDS_MAX} s.")
+
+    def open_snapshot(self, seconds: int) -> None:
+        load = f"none, while a snapshot keeps {DELETED_ROWS:,} deleted rows"
+        database = self._service.database
+        with database.session() as dump:
+            dump.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+            self._service.add_deleted_changes(DELETED_ROWS)
+            self._probe()
+            start = time.monotonic()
+            self._session.execute("SELECT id FROM peercache_changes ORDER BY id LIMIT 1000")
+            scan_seconds = time.monotonic() - start
+            report(load, "one scan of the outbox", f"{1000 * scan_seconds:,.0f} ms")
+
+            # The first two scans are not paced. The measurement must also span several pauses between the later ones.
+            time.sleep(4 * scan_seconds)
+            backends = self._session.execute("SELECT pid FROM pg_stat_activity WHERE usename = 'feed'")
+            seconds = max(seconds, math.ceil(100 * scan_seconds))
+            before = cpu_seconds(backends)
+            time.sleep(seconds)
+            share = (cpu_seconds(backends) - before) / seconds
+            report(load, "the feed's share of a database core", f"{100 * share:.1f} %")
+            expect(share < CORE_SHARE_MAX, f"The feed used more than {100 * CORE_SHARE_MAX:.0f} % of a database core.")
+
+    def backlog(self) -> None:
+        load = f"one `UPDATE` of {self._rows:,} rows, with hand-written triggers"
         checked_ids = sorted(random.sample(range(1, self._rows + 1), min(CHECKED_PAGES, self._rows)))
         self._expect_fresh(checked_ids)
         memory = [self._largest_mebibytes()]
 
-        self._session.execute("UPDATE products SET price = price + 1 WHERE id > 0")
+        # The generated trigger's `all` is deleted, so that only the hand-written trigger's rows refresh the pages.
+        self._session.execute(f"""
+            BEGIN;
+            {triggers_sql("products", "id")};
+            {RAISE_PRICES} WHERE id BETWEEN 1 AND {self._rows};
+            DELETE FROM peercache_changes WHERE kind = 'all';
+            DROP TRIGGER products_changed ON products;
+            COMMIT
+        """)
         start = time.monotonic()
         self._drain(on_progress=lambda: memory.append(self._largest_mebibytes()))
         seconds = time.monotonic() - start
@@ -103,6 +165,11 @@ class Benchmark:
         self._expect_fresh(checked_ids)
         if max(memory) - memory[0] > GROWTH_MEBIBYTES_MAX:
             raise Failure(f"An instance's memory grew by more than {GROWTH_MEBIBYTES_MAX} MiB.")
+
+    def _time_bulk_update(self, table: str) -> float:
+        start = time.monotonic()
+        self._session.execute(f"UPDATE {table} SET price = price + 1 WHERE id BETWEEN 1 AND {BULK_ROWS}")
+        return time.monotonic() - start
 
     def _largest_mebibytes(self) -> float:
         """Returns an upper bound for the memory of the feed's holder, even if the feed moves to another instance."""
