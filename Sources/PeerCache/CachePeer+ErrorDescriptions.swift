@@ -4,7 +4,8 @@ extension CachePeer {
         if let describeError = configuration.describeError {
             return describeError
         }
-        if configuration.isInDevelopmentMode {
+        // A release build without any variables is in development mode too, but may well serve real users.
+        if configuration.isInDevelopmentMode, !CachePeerConfiguration.isReleaseBuild {
             return { String(reflecting: $0) }
         }
         return { String(describing: $0) }

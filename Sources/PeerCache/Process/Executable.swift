@@ -1,3 +1,5 @@
+internal import PeerCacheEngine
+
 #if canImport(Darwin)
 internal import Foundation
 #else
@@ -18,6 +20,22 @@ enum Executable {
         #endif
         return path ?? ""
     }
+
+    /// A hash of the executable's file for ``CacheOptions/Version/build``, computed at the first use. If the file cannot be read, this
+    /// process shares its values with no other, because it could not tell a different build from its own.
+    static let identity: String = {
+        #if canImport(Darwin)
+        let path = currentPath
+        #else
+        // This is the running file even if a deploy has replaced the one at its path.
+        let path = "/proc/self/exe"
+        #endif
+        guard let contents = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
+            return UUID().uuidString
+        }
+        let hash = contents.withUnsafeBytes { publicHash($0) }
+        return String(hash, radix: 16)
+    }()
 
     static func isTestRunner(_ path: String) -> Bool {
         testRunnerSuffixes.contains { path.hasSuffix($0) }

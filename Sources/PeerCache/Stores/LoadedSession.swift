@@ -36,11 +36,13 @@ extension SessionStore {
         }
 
         let id = loaded.id.value
+        // A login from an earlier release has no ticket, so `logOutEverywhere` cannot end it. It must at least expire.
+        let mayExtend = currentUser == nil || LoginTicket(endOf: Array(id.utf8)) != nil
         if value != loaded.value {
-            let exists = try await update(id, value, ttl: ttl)
+            let exists = try await update(id, value, ttl: mayExtend ? ttl : nil)
             return exists ? id : nil
         }
-        if SlidingExpiry.isCurrent(remaining: loaded.remainingTTL, target: ttl) {
+        if !mayExtend || SlidingExpiry.isCurrent(remaining: loaded.remainingTTL, target: ttl) {
             return nil
         }
         let exists = try await extend(id)

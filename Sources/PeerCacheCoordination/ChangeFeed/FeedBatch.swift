@@ -28,6 +28,9 @@ struct FeedBatch {
         var spellings: [[UInt8]] = []
         /// Whether it is compared as text. A key type such as `Int` parses the text instead, and rejects what it cannot parse.
         var isText = false
+
+        /// Whether the text is the hexadecimal form in which triggers write binary values.
+        var isBlobAsText: Bool { isText && spellings.contains { $0.starts(with: #"\x"#.utf8) } }
     }
 
     struct Group: Sendable {

@@ -97,7 +97,10 @@ struct FeedReader: Sendable {
     private func makeBatch(_ rows: [ChangeFeed.Row]) -> FeedBatch {
         var batch = FeedBatch(rows, peer: peer, monitor: monitor)
         batch.widen(reportingTo: monitor) { group in
-            group.values.contains(where: \.isText) ? checker?.ambiguity(of: group.target) : nil
+            guard let checker, group.values.contains(where: \.isText) else { return nil }
+            // SQLite allows a blob in a column of any type.
+            let blobReason = "a row has a binary value, but the cache's keys are text; use a key type that matches the column"
+            return checker.ambiguity(of: group.target) ?? (group.values.contains(where: \.isBlobAsText) ? blobReason : nil)
         }
         return batch
     }

@@ -42,7 +42,12 @@ struct FeedTable: Sendable {
     /// Returns nil if the query fails. A query that ignores its timeout is reported and then awaited, so that queries cannot pile up.
     ///
     /// The query is not a child task, because some drivers ignore cancellation. If the feed stops, it cancels the query and abandons it.
-    func query<Output: Sendable>(_ name: String, _ body: @escaping @Sendable () async throws -> Output) async throws -> Output? {
+    /// - Parameter onTimeout: Called before the wait for such a query, which may never end.
+    func query<Output: Sendable>(
+        _ name: String,
+        onTimeout: () -> Void = {},
+        _ body: @escaping @Sendable () async throws -> Output
+    ) async throws -> Output? {
         try Task.checkCancellation()
         let running = RunningQuery(body)
         defer { running.cancel() }
@@ -54,6 +59,7 @@ struct FeedTable: Sendable {
         case nil:
             monitor.databaseFailed("\(name) did not return within queryTimeout (\(options.queryTimeout))")
             running.cancel()
+            onTimeout()
             _ = try await running.result(until: .distantFuture)
         }
         return nil

@@ -71,6 +71,17 @@ import Testing
         }
     }
 
+    @Test func blobInATextColumnClearsACacheWithTextKeys() async throws {
+        let triggers = ChangeFeed.Triggers.sqlite([.key(table: Self.tableName, column: "group", cache: "groups")])
+        let groups = peer.cache("groups", key: String.self, value: String.self)
+        try database.execute(all: triggers.migration())
+        try await withFeed(triggers) { _ in
+            try await groups.set("a", "old")
+            try database.execute("INSERT INTO \(Self.table) VALUES (1, x'61', 0)")
+            try await eventually("the value is gone") { try await groups.get("a") == nil }
+        }
+    }
+
     @Test(arguments: ["REAL", "NUMERIC", "DATETIME", "", "TEXT COLLATE NOCASE"])
     func tagFromAnAmbiguousColumnClearsTheCacheAndSaysWhy(type: String) async throws {
         let triggers = ChangeFeed.Triggers.sqlite([.tag(table: "other", column: "value", cache: "items")])

@@ -280,6 +280,11 @@ import Testing
             try await earlier.set(SessionKeys("earlier").hashed, ByteBuffer(string: #"{"user":"8"}"#), ttl: .seconds(100))
             #expect(try await browser.request(first) == ["user": "8"])
             #expect(browser.cookie == "earlier")
+
+            // No logout can end that session, so using it must not keep it alive.
+            try await browser.request(first) { $0["theme"] = "dark" }
+            cluster.clock.advance(by: .seconds(101))
+            #expect(try await browser.request(first).isEmpty)
         }
     }
 }

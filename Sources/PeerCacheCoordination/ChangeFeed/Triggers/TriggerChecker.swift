@@ -8,6 +8,9 @@ internal import PeerCacheEngine
 final class TriggerChecker: Sendable {
     private typealias Finding = (rule: ChangeFeed.Rule, report: TriggerReport)
 
+    private static let unchecked =
+        "the triggers could not be checked; check the database, the migration and the privileges of the feed's role"
+
     private let peer: CachePeer
     private let database: FeedDatabase
     private let table: FeedTable
@@ -45,9 +48,7 @@ final class TriggerChecker: Sendable {
 
     /// Returns the problems. A failed check clears nothing, because the caches matter most during an outage of the database.
     private func check() async throws -> [String] {
-        guard let findings = try await inspect() else {
-            return ["the triggers could not be checked; check the database, the migration and the privileges of the feed's role"]
-        }
+        guard let findings = try await inspect() else { return [Self.unchecked] }
         var problems: [String] = []
         for (rule, report) in findings {
             // A rule for an unknown cache records no version, so it is reported at every check.
@@ -63,14 +64,23 @@ final class TriggerChecker: Sendable {
             let isCleared = await !group.invalidate(on: peer, reportingTo: monitor).isEmpty
             guard isCleared, hasChanged, report.problem != .hiddenRows else { continue }
             monitor.clearedForNewTriggers(cache: rule.target.cache)
-            _ = try await table.query("recording the triggers") { [database] in try await database.record(report) }
+            _ = try await table.query("recording the triggers", onTimeout: reportUnchecked) { [database] in
+                try await database.record(report)
+            }
         }
         return problems
     }
 
+    /// No further check runs until a hung query returns.
+    private func reportUnchecked() {
+        monitor.checkedTriggers(problems: [Self.unchecked])
+    }
+
     /// Returns nil if the query fails.
     private func inspect() async throws -> [Finding]? {
-        let findings = try await table.query("checking the triggers") { [database] in try await database.inspectTriggers() }
+        let findings = try await table.query("checking the triggers", onTimeout: reportUnchecked) { [database] in
+            try await database.inspectTriggers()
+        }
         guard let findings else { return nil }
         var found: [FeedBatch.Target: String] = [:]
         for (rule, report) in findings {
