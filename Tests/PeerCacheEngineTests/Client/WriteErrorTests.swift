@@ -128,6 +128,8 @@ import PeerCacheTestTraits
                 { try await cache.set(1, "v") }, { try await cache.remove(1) }, { try await cache.update(1) { $0 = "v" } },
             ]
             for write in writes {
+                // If both peers have dialled, the second connection would replace the closed one before the write starts.
+                try await ClusterClock.sleep(for: .seconds(1))
                 try await eventually("there is a connection") {
                     cluster.directory.connection(to: owner.id)?.state.withLock(\.isClosed) == false
                 }
