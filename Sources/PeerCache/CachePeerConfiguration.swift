@@ -166,7 +166,7 @@ public struct CachePeerConfiguration: Sendable {
     /// and values are never logged. Messages do not identify the peer, so give each peer in a process a logger with its own metadata.
     public var logger = Logger(label: "peercache")
 
-    /// Turns an error of a change feed's query into text for the log. Use it for errors that hide their details, such as `PSQLError`.
+    /// Turns an error of a change feed or a singleton into text for the log. Use it for errors that hide their details, like `PSQLError`.
     ///
     /// If nil, a peer in development mode logs `String(reflecting:)`. Other peers log only the error's description, because the details
     /// can contain private values.

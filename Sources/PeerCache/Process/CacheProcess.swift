@@ -138,7 +138,8 @@ public final class CacheProcess: Sendable {
             if error is CancellationError, case .stopping = state.withLock({ $0 }) {
                 return
             }
-            peer.logger.error("A service of the cache peer has failed; restart the process", metadata: [LogKey.error.rawValue: "\(error)"])
+            let metadata: Logger.Metadata = [LogKey.error.rawValue: .string(peer.describeError(error))]
+            peer.logger.error("A service of the cache peer has failed; restart the process", metadata: metadata)
             onFailure(error)
         }
     }

@@ -401,7 +401,7 @@ public struct Singleton: Service, Sendable {
 
     private func log(_ level: Logger.Level, _ message: Logger.Message, _ error: (any Error)? = nil) {
         var metadata: Logger.Metadata = [LogKey.name.rawValue: "\(name)"]
-        metadata[LogKey.error.rawValue] = error.map { "\($0)" }
+        metadata[LogKey.error.rawValue] = error.map { .string(peer.describeError($0)) }
         peer.logger.log(level: level, message, metadata: metadata)
     }
 }

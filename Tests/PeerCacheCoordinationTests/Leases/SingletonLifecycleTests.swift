@@ -251,6 +251,16 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
 
     // MARK: Mistakes
 
+    @Test func errorOfTheWorkIsLoggedThroughDescribeError() async throws {
+        struct QueryError: Error {}
+        let peer = try CachePeer.alone { configuration in
+            configuration.logger = log.logger
+            configuration.describeError = { _ in "the table is missing" }
+        }
+        try await withService(peer.singleton("job") { throw QueryError() }) { _ in }
+        #expect(log.lines.contains { $0.hasPrefix("error Singleton's work failed") && $0.contains("the table is missing") })
+    }
+
     @Test func singletonThatIsNeverRunIsReportedOnce() async throws {
         let peer = try CachePeer.alone { $0.logger = log.logger }
         _ = peer.idleSingleton("forgotten")
