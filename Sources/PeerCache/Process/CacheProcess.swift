@@ -134,8 +134,10 @@ public final class CacheProcess: Sendable {
         do {
             try await group.run()
         } catch {
-            // A service that waits inside `cancelWhenGracefulShutdown` throws at every shutdown.
-            if error is CancellationError, case .stopping = state.withLock({ $0 }) {
+            // A service that waits inside `cancelWhenGracefulShutdown` throws at every shutdown. So does a group of an older
+            // swift-service-lifecycle that is stopped before it runs.
+            let isDueToShutdown = error is CancellationError || (error as? ServiceGroupError)?.errorCode == .alreadyFinished
+            if isDueToShutdown, case .stopping = state.withLock({ $0 }) {
                 return
             }
             let metadata: Logger.Metadata = [LogKey.error.rawValue: .string(peer.describeError(error))]
