@@ -182,8 +182,10 @@ import Testing
                 #expect(lines.count { $0.hasPrefix("peercache_cache_entries{") } == 1)
                 #expect(!lines.contains { $0.contains("#version") })
             }
-            let entries = cluster.peers.compactMap { $0.snapshot().caches["products"]?.entries }
-            #expect(entries.reduce(0, +) == 4 * Catalog.keys.count, "two copies of two versions")
+            try await PeerCacheTestSupport.eventually("two copies of two versions are counted") {
+                let entries = cluster.peers.compactMap { $0.snapshot().caches["products"]?.entries }
+                return entries.reduce(0, +) == 4 * Catalog.keys.count
+            }
         }
     }
 
