@@ -56,7 +56,7 @@ final class FeedMonitor: Sendable {
     func rejected(_ row: ChangeFeed.Row, because rejection: FeedBatch.Rejection) {
         warn(
             .rejected(rejection),
-            "Change feed rejected a row, which stays in the table; correct or delete it",
+            "Change feed rejected a row, which stays in the table; correct it, or delete it from `peercache_changes`",
             [.cache: "\(KeyText(Array(row.cache.utf8), isSecret: false))", .reason: "row \(row.id): \(rejection.rawValue)"]
         )
     }
@@ -64,7 +64,7 @@ final class FeedMonitor: Sendable {
     func checkedTriggers(problems: [String]) {
         triggerProblems.withLock { $0 = problems }
         for problem in problems {
-            warn(.trigger(problem: problem), "Change feed may miss changes; repair its triggers", [.reason: problem])
+            warn(.trigger(problem: problem), "Change feed may miss changes; correct its rules or triggers", [.reason: problem])
         }
     }
 
