@@ -95,6 +95,13 @@ private struct Twins: Sendable {
     let cached: TwinService
     let uncached: TwinDatabase
 
+    /// Without a version, a key whose owner has another codec is loaded locally. A reader that accepts no staleness cannot share a local
+    /// load that began before it, so it waits for a second one (`failures.md, "Compared with no cache"`).
+    private var loadsInTurnMax: Int {
+        let acceptsNoStaleness = options.nearFor == .zero || loader == .derived
+        return cached.canary == .newCodec && acceptsNoStaleness ? 2 : 1
+    }
+
     // MARK: Traffic
 
     /// Has several instances read keys that are new, invalidated or expired.
@@ -212,7 +219,8 @@ private struct Twins: Sendable {
     // MARK: Rules
 
     private func compare(_ outcome: Outcome, with twin: Outcome, _ read: Read) {
-        check(outcome.duration <= twin.duration + Self.waitMax, "\(read) took \(outcome.duration) instead of \(twin.duration)")
+        let durationMax = twin.duration * loadsInTurnMax + Self.waitMax
+        check(outcome.duration <= durationMax, "\(read) took \(outcome.duration) instead of \(twin.duration)")
         if let error = outcome.error {
             let isOwn = twin.error != nil && error as? TwinDatabase.Failure == twin.error as? TwinDatabase.Failure
             check(isOwn, "\(read) failed with \(error)")
@@ -231,7 +239,8 @@ private struct Twins: Sendable {
         for key in keys {
             let loaders = queries.filter { $0.keys.contains(key) }.map(\.instance)
             check(loaders.allSatisfy(instances.contains), "\(fault): key \(key) was loaded by an instance that had not asked")
-            check(loaders.count == Set(loaders).count, "\(fault): an instance loaded key \(key) twice")
+            let mostLoads = instances.map { instance in loaders.count { $0 == instance } }.max() ?? 0
+            check(mostLoads <= loadsInTurnMax, "\(fault): an instance loaded key \(key) \(mostLoads) times")
             // Without a version, each instance loads the keys whose owner has another codec.
             guard fault == .none, cached.canary != .newCodec else { continue }
             let releaseCount = instances.contains { !cached.haveSameRelease($0, instances.lowerBound) } ? 2 : 1
