@@ -3,15 +3,15 @@ import Testing
 /// Deploys another executable, whose model is in another module and has a new field.
 @Suite(.integration, .serialized, .timeLimit(.minutes(4))) struct ReleaseTests {
     private static let current = UpgradeCluster.Revision.current.rawValue
-    private static let next = "peercache-member-next"
+    fileprivate static let next = "peercache-member-next"
     private static let keyCount = 12
 
-    private func keys(of cache: String) -> [String] {
+    fileprivate func keys(of cache: String) -> [String] {
         (0..<Self.keyCount).map { "\(cache)-\($0)" }
     }
 
     /// Expects each member to return the row in the form of its own release.
-    private func expectRow(_ row: String, in caches: [String], _ cluster: UpgradeCluster) async {
+    fileprivate func expectRow(_ row: String, in caches: [String], _ cluster: UpgradeCluster) async {
         for member in cluster.members {
             let text = member.name.hasPrefix(Self.next) ? "\(row)/4" : row
             for key in caches.flatMap(keys) {
@@ -21,7 +21,7 @@ import Testing
     }
 
     /// Has each member invalidate the rows, by key and by tag.
-    private func changeRows(in caches: [String], _ cluster: UpgradeCluster, finally lastRow: String) async throws {
+    fileprivate func changeRows(in caches: [String], _ cluster: UpgradeCluster, finally lastRow: String) async throws {
         for (number, member) in cluster.members.enumerated() {
             try cluster.writeToDatabase(caches.flatMap(keys), "row\(number)")
             for key in caches.flatMap(keys) {
@@ -101,14 +101,18 @@ import Testing
             await expectVisits()
         }
     }
+}
 
-    @Test(.requiresReleasedPrograms) func releasedPeersInvalidateAndHostAVersion() async throws {
+/// Adds a version to a cache in the deploy that upgrades PeerCache.
+@Suite(.integration, .serialized, .timeLimit(.minutes(4)), .requiresReleasedPrograms) struct ReleaseUpgradeTests {
+    @Test func releasedPeersInvalidateAndHostAVersion() async throws {
+        let steps = ReleaseTests()
         try await UpgradeCluster.run([.released, .released, .released], scenario: .releases) { cluster in
-            try cluster.writeToDatabase(keys(of: "numbered"), "first")
-            await expectRow("first", in: ["numbered"], cluster)
-            try await cluster.start(program: Self.next, scenario: .releases)
-            await expectRow("first", in: ["numbered"], cluster)
-            try await changeRows(in: ["numbered"], cluster, finally: "last")
+            try cluster.writeToDatabase(steps.keys(of: "numbered"), "first")
+            await steps.expectRow("first", in: ["numbered"], cluster)
+            try await cluster.start(program: ReleaseTests.next, scenario: .releases)
+            await steps.expectRow("first", in: ["numbered"], cluster)
+            try await steps.changeRows(in: ["numbered"], cluster, finally: "last")
         }
     }
 }
