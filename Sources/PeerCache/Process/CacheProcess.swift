@@ -35,7 +35,7 @@ public final class CacheProcess: Sendable {
         }
     }
 
-    /// What this process does.
+    /// The kind of process.
     public let mode: Mode
     /// The peer on which to register caches.
     public let peer: CachePeer
@@ -48,7 +48,7 @@ public final class CacheProcess: Sendable {
     /// reads no variables.
     /// - Parameters:
     ///   - cluster: The cluster's name, unless `PEERCACHE_CLUSTER` is set.
-    ///   - mode: What this process does. By default, it is a test in a test runner, and otherwise a server.
+    ///   - mode: The kind of process. By default, it is a test in a test runner, and otherwise a server.
     ///   - environment: The variables to read. Defaults to the environment of this process.
     ///   - logger: The peer's logger.
     ///   - configure: Modifies the configuration. A command or a test then resets the settings that do not fit its ``Mode``.

@@ -4,7 +4,7 @@ package import PeerCacheEngine
 extension CachePeer {
     /// Registers a typed cache under a name that includes its version, if it has one.
     func registerOwnVersion(of baseName: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
-        // The validation explains an invalid version. A name that is too long could not be told from its version.
+        // An invalid version is left out of the name, so that the validation reports it for the name that the application has chosen.
         let hasVersion = options.version != nil && !baseName.isEmpty && options.obstacleToVersions(ofCache: baseName) == nil
         let requestedName = hasVersion ? CacheName.version(types.id, of: baseName) : baseName
         let name = engine.caches.chooseOwnVersion(requestedName, of: baseName)

@@ -29,7 +29,7 @@ package final class CacheAnnouncements: Sendable {
 
     private let state = Lock(State())
 
-    /// Call this before hosting the cache. A concurrent retirement then either fails, or has ended and the cache is hosted anew.
+    /// Call this before hosting the cache. A concurrent retirement then either fails, or has ended and the cache is hosted again.
     package func record(_ cache: WireCache, named name: String, from connection: PeerConnection) {
         let id = ObjectIdentifier(connection)
         state.withLock { state in

@@ -1,4 +1,4 @@
-/// What the database says about the triggers of one rule.
+/// The database's report on the triggers of one rule.
 struct TriggerReport: Decodable, Sendable {
     enum Problem: String, Decodable {
         case missingTable
@@ -28,7 +28,7 @@ struct TriggerReport: Decodable, Sendable {
     let problem: Problem?
     /// The column's type, if equal values of it can have different text.
     let ambiguousType: String?
-    /// A text that changes when the table or a trigger is recreated.
+    /// An identifier that changes when the table or a trigger is recreated.
     let version: String
     /// The version for which a feed has last cleared the cache.
     let recordedVersion: String?
