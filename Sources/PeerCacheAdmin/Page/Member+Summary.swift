@@ -2,14 +2,6 @@ internal import PeerCacheMembership
 
 /// Describes a member's state for the findings and the pages.
 extension ClusterStatus.Member {
-    /// The event-loop delay, in milliseconds, above which a process counts as stalled. Membership uses the same threshold.
-    private static let loopDelayMax = 200.0
-
-    var isStalled: Bool {
-        guard let loopDelay = reported?.loopDelay else { return false }
-        return loopDelay > Self.loopDelayMax
-    }
-
     private var reportsStall: Bool { reported?.conditions?.contains { $0.kind == .stalledProcess } ?? false }
 
     var hasSteppedBack: Bool { status == .alive && reported?.hasSteppedBack == true }
@@ -26,7 +18,7 @@ extension ClusterStatus.Member {
 
     /// The severity of the member's state, which determines the colour of its card.
     var level: Finding.Level {
-        if status == .dead || isStalled || reportsStall {
+        if status == .dead || reportsStall {
             return .wrong
         }
         guard status == .alive, let reported, reported.reasons.isEmpty, !hasSteppedBack else {
@@ -57,9 +49,6 @@ extension ClusterStatus.Member {
         }
         if reportsStall {
             return "stalling"
-        }
-        if isStalled {
-            return "slow to respond"
         }
         if hasSteppedBack {
             return "stepped back"

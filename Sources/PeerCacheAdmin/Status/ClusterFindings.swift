@@ -120,7 +120,7 @@ extension ClusterStatus {
     private var peerHealthFindings: [Finding] {
         var findings: [Finding?] = [unreadyPeers, steppedBackPeers]
         findings += delayedRegions
-        findings += [unacknowledgedInvalidations, stalledPeers, refusedRedisClients, missingReports]
+        findings += [unacknowledgedInvalidations, refusedRedisClients, missingReports]
         return findings.compactMap { $0 }
     }
 
@@ -193,16 +193,6 @@ extension ClusterStatus {
             title: "\(NumberFormat.count(count, "invalidation is", "invalidations are")) unacknowledged",
             detail: "Some peers may still return stale values. The invalidations are retried until the owners acknowledge them.",
             remedy: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."
-        )
-    }
-
-    private var stalledPeers: Finding? {
-        let stalled = present.filter(\.isStalled)
-        guard !stalled.isEmpty else { return nil }
-        return .wrong(
-            title: Finding.title(for: stalled, singular: "is slow to respond", plural: "peers are slow to respond"),
-            detail: "The event loops are blocked or the CPU is saturated on \(Finding.list(stalled)).",
-            remedy: "Check for blocking calls and CPU limits."
         )
     }
 
