@@ -135,10 +135,10 @@ package struct ByteCache: Sendable {
         }
         guard !unresolved.isEmpty else { return values }
 
-        let unresolvedKeys = unresolved.map { position in untyped.descriptor.key(Array(list.bytes[list[position]])) }
+        let unresolvedKeys = unresolved.map { position in Array(list.bytes[list[position]]) }
         let results = try await Deadline.limit(to: deadline) {
-            try await ConcurrentLoads(of: untyped.descriptor).run(count: unresolvedKeys.count) { index in
-                try await untyped.client.read(unresolvedKeys[index], intent: intent)
+            try await ConcurrentLoads(of: untyped.descriptor).read(unresolvedKeys) { key in
+                try await untyped.client.read(untyped.descriptor.key(key), intent: intent)
             }
         }
         for (index, found) in results {

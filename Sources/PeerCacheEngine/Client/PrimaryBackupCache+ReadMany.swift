@@ -1,5 +1,5 @@
-/// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners. If callers
-/// load, the misses stay unresolved, so that they can all load together.
+/// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners. A member that can
+/// load leaves the misses unresolved, so that they are all read individually at the same time.
 extension PrimaryBackupCache {
     /// The state of one call of `readMany`.
     private struct BatchRead {
@@ -47,46 +47,13 @@ extension PrimaryBackupCache {
         let ownedIndices = groupByOwner(&read, routing)
         readFromStore(ownedIndices, into: &read, routing)
 
-        let misses = loadsBesideOtherOwners(read) ? ownedIndices.filter { read.results[$0].isUnresolved } : []
-        var loaded: [(Int, BatchResult)] = []
-        if !misses.isEmpty {
-            let missingKeys = misses.map { keys.key($0).bytes }
-            async let ownLoads = ConcurrentLoads(of: cache).read(missingKeys) { try await self.loadAsOwner($0, intent: intent) }
-            try await readConcurrently(into: &read)
-            loaded = try await ownLoads
-        } else if read.requests.count == 1 {
+        if read.requests.count == 1 {
             try await readFromOnlyOwner(into: &read)
         } else if !read.requests.isEmpty {
             try await readConcurrently(into: &read)
         }
         statistics.hotKeys.read(keys, read.results, cache.index)
-        for (position, result) in loaded {
-            read.results[misses[position]] = result
-        }
         return read.results
-    }
-
-    /// Whether the other owners load before they respond, so that this peer should load its own keys meanwhile. That does not apply
-    /// inside a loader, or to keys that need a fence, because only an individual read makes their checks.
-    private func loadsBesideOtherOwners(_ read: BatchRead) -> Bool {
-        guard !read.requests.isEmpty, LoadContext.current == nil else { return false }
-        return read.intent.requestedLoader(in: cache) == .callerIfOwnerCannot && fences.indicesNeedingFence(in: read.keys).isEmpty
-    }
-
-    private func loadAsOwner(_ keyBytes: [UInt8], intent: ReadIntent) async throws -> BatchResult {
-        let key = cache.key(keyBytes)
-        let token = cache.usesNear ? nearCache.nearToken(key.hash) : nil
-        let attempt: KeyRouter.Attempt<ReadOutcome?>
-        do {
-            attempt = try await readAsOwner(key, intent: intent)
-        } catch let error as EngineError where error.kind == .overloaded {
-            // This also happens if another instance's load has timed out. An individual read recovers from that.
-            return .unresolved
-        }
-        guard case .done(.found(let found)?) = attempt else { return .unresolved }
-        statistics.recordRead(key, found?.source ?? .absent)
-        guard let found else { return .absent }
-        return .cacheable(BatchValue(found, key, token))
     }
 
     /// Adds each key that another peer owns to that peer's requests, and returns the indices of the keys to read locally.
@@ -179,7 +146,10 @@ extension PrimaryBackupCache {
     /// - Throws: An error that the individual reads would throw too.
     private func send(_ batch: OwnerRequests.Batch, to owner: PeerID, intent: ReadIntent) async throws -> Response {
         let policy = readPolicy(intent, canLoad: cache.hasLoader, cluster.makeDeadline())
-        let message = cache.message(.getMany(loadedBy: intent.requestedLoader(in: cache), usesNear: cache.usesNear), body: batch.body)
+        // If the owners loaded before they responded, a member's own keys would wait for two loads in a row.
+        let readsMissesIndividually = cache.hasLoader && !cluster.isObserver
+        let loader = readsMissesIndividually ? .callersLoader : intent.requestedLoader(in: cache)
+        let message = cache.message(.getMany(loadedBy: loader, usesNear: cache.usesNear), body: batch.body)
         let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, waiting: policy)
         switch response {
         case .rejected(.overloaded) where cache.hasLoader, .unanswered(.overloaded) where cache.hasLoader:

@@ -89,7 +89,7 @@ package final class PrimaryBackupCache: Consistency {
         }
     }
 
-    func readAsOwner(_ key: HashedKey, intent: ReadIntent) async throws -> KeyRouter.Attempt<ReadOutcome?> {
+    private func readAsOwner(_ key: HashedKey, intent: ReadIntent) async throws -> KeyRouter.Attempt<ReadOutcome?> {
         switch keyOwner.read(key.hash, cluster.routing, intent: intent, lookUp: { keyOwner.storedValue(key) }) {
         case .found(let found):
             return .done(.found(found))

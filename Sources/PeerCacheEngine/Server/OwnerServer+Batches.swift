@@ -17,6 +17,7 @@ extension OwnerServer {
         let routing = cluster.routing
         let now = cluster.clock.tick()
         let reader = usesNear ? request.reply.connection.peer : nil
+        let callerCanLoad = ReadIntent(request, loadedBy: loader).callerCanLoad
         let hashes = keys.map { cache.secret.hash($0) }
         statistics.counters.add(.served, UInt64(keys.count))
 
@@ -55,7 +56,7 @@ extension OwnerServer {
                 moving.append(MissingKey(index: index, key: HashedKey(bytes: Array(bytes), hash: key.hash)))
             case .refused:
                 break  // The caller will retry this key individually.
-            case .needsLoad where loader == .callersLoader:
+            case .needsLoad where callerCanLoad:
                 if cache.mayServeStale, entries.cachedAbsenceTTL(HashedKey(bytes: Array(bytes), hash: key.hash)) != nil {
                     items.append(absent: index)
                 } else {

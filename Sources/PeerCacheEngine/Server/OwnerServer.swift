@@ -56,7 +56,7 @@ final class OwnerServer: Sendable {
             reply.send(.noLoader(miss: statistics.missReason(request.key)))
         case .needsLoad:
             statistics.counters.add(.served)
-            serveLoad(request, intent: intent, usesNear: usesNear)
+            serveLoad(request, loadedBy: loader, intent: intent, usesNear: usesNear)
         }
     }
 
@@ -87,7 +87,7 @@ final class OwnerServer: Sendable {
     }
 
     /// Joins the load of a key that is not stored, and responds with its result.
-    private func serveLoad(_ request: CacheRequest, intent: ReadIntent, usesNear: Bool) {
+    private func serveLoad(_ request: CacheRequest, loadedBy loader: Request.Loader, intent: ReadIntent, usesNear: Bool) {
         let reply = request.reply
         let key = request.key
         let miss = statistics.missReason(key)
@@ -96,7 +96,7 @@ final class OwnerServer: Sendable {
             case .notServing:
                 reply.send(cluster.notOwner(because: keyOwner.missRefusalReason(for: key)))
             // The caller loads the key without a lease, so its read does not count as refused.
-            case .refused where intent.callerCanLoad:
+            case .refused where loader != .owner:
                 reply.reject(.overloaded)
             // The backing store has no value either, but the caller may have a loader.
             case .absent where cache.hasBackingStore && !cache.hasLoader && !intent.callerCanLoad:

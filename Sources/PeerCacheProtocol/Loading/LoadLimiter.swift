@@ -49,8 +49,6 @@ package struct LoadLimiter: Sendable {
         rejectedKeys.append(key)
     }
 
-    package var isIdle: Bool { runningCount == 0 }
-
     /// The number of keys that are neither loaded nor loading.
     package var remainingCount: Int { keyCount - nextKey + rejectedKeys.count }
 }

@@ -4,6 +4,7 @@ import PeerCacheTransport
 import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
+import PeerCacheTesting
 
 /// Tests `getMany` with keys that are not cached and must be loaded.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ManyLoadsTests {
@@ -71,7 +72,6 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner sends a partial result before the request times out, and the caller then requests the remaining keys.
     @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
     func loadsMayTakeLongerThanOneRequest(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(3) }) { peers in
@@ -83,6 +83,19 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
+    func ownKeysLoadAtTheSameTimeAsTheOthers(loadsOn: CacheOptions.LoadsOn) async throws {
+        try await withCluster(of: 3) { peers in
+            let allLoads = Gauge()
+            let (caches, _) = caches(peers, .init(nearFor: .zero, loadsOn: loadsOn)) { _ in
+                try await allLoads.run { try await ClusterClock.sleep(for: .milliseconds(200)) }
+            }
+            let found = try await caches[0].getMany(0..<40)
+            #expect(found.count == 40)
+            #expect(allLoads.peak == 40)
+        }
+    }
+
     /// After `getMany` is cancelled, no more of its loads may start.
     @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
     func cancellingGetManyCancelsItsLoads(loadsOn: CacheOptions.LoadsOn) async throws {
@@ -91,11 +104,74 @@ import PeerCacheTestTraits
                 try await ClusterClock.sleep(for: .seconds(1))
             }
             let call = Task { try await caches[0].getMany(0..<3000) }
-            try await eventually("the loads have started") { gauges.contains { $0.total >= 64 } }
+            try await PeerCacheTestSupport.eventually("the loads have started") { gauges.contains { $0.total >= 64 } }
             call.cancel()
             await #expect(throws: CancellationError.self) { try await call.value }
-            try await eventually("no load runs") { peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRunning == 0 } }
+            try await PeerCacheTestSupport.eventually("no load runs") {
+                peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRunning == 0 }
+            }
             #expect(gauges.allSatisfy { $0.total < 200 }, "\(gauges.map(\.total))")
+        }
+    }
+
+    // MARK: Observers, whose batches the owners load
+
+    /// Runs `body` with an observer's cache, and the gauges of the two members.
+    private func withObserver(
+        loadTime: Duration,
+        _ body: (_ cache: Cache<Int, Int>, _ gauges: [Gauge], _ members: [CachePeer]) async throws -> Void
+    ) async throws {
+        try await withTestCluster(2, configure: { $0.requestTimeout = .seconds(3) }) { cluster in
+            let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3))  // The caller waits for 4 s.
+            let (_, gauges) = caches(cluster.peers, options) { _ in try await ClusterClock.sleep(for: loadTime) }
+            try await cluster.withObserver { observer in
+                let cache = observer.cache("many", key: Int.self, value: Int.self, codec: .json, options: options)
+                try await body(cache, gauges, cluster.peers)
+            }
+        }
+    }
+
+    /// The owner sends a partial result before the request times out, and the caller then requests the remaining keys.
+    @Test func ownersLoad64KeysAtATimeAcrossSeveralRequests() async throws {
+        try await withObserver(loadTime: .milliseconds(700)) { cache, gauges, _ in
+            let found = try await cache.getMany(0..<1_200)
+            #expect(found.count == 1_200)
+            #expect(gauges.map(\.peak) == [64, 64])
+            #expect(gauges.reduce(0) { $0 + $1.total } == 1_200, "each key was loaded once")
+        }
+    }
+
+    @Test func cancellingAnObserversGetManyCancelsTheOwnersLoads() async throws {
+        try await withObserver(loadTime: .seconds(1)) { cache, gauges, members in
+            let call = Task { try await cache.getMany(0..<3000) }
+            try await PeerCacheTestSupport.eventually("the loads have started") { gauges.contains { $0.total >= 64 } }
+            call.cancel()
+            await #expect(throws: CancellationError.self) { try await call.value }
+            try await PeerCacheTestSupport.eventually("no load runs") {
+                members.allSatisfy { $0.snapshot().caches["many"]?.loadsRunning == 0 }
+            }
+            #expect(gauges.allSatisfy { $0.total < 200 }, "\(gauges.map(\.total))")
+        }
+    }
+
+    @Test(arguments: [false, true]) func eachOwnerCallsItsBatchLoaderOnce(isObserver: Bool) async throws {
+        try await withTestCluster(2) { cluster in
+            let calls = Gauge()
+            let caches = cluster.peers.map { peer in
+                peer.cache("many", key: Int.self, value: Int.self, options: .init(loadsOn: .owner), batch: 1_000) { keys in
+                    try await calls.run { try await ClusterClock.sleep(for: .milliseconds(10)) }
+                    return Dictionary(uniqueKeysWithValues: keys.map { ($0, Loaded($0)) })
+                }
+            }
+            try await cluster.withObserver { observer in
+                let reader = isObserver ? observer.cache("many", key: Int.self, value: Int.self) : caches[0]
+                // An observer's first call waits for its connections.
+                _ = try await reader.getMany(500..<520)
+                let callsBefore = calls.total
+                let found = try await reader.getMany(0..<500)
+                #expect(found.count == 500)
+                #expect(calls.total - callsBefore == 2)
+            }
         }
     }
 }

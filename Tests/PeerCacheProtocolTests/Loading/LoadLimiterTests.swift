@@ -17,7 +17,6 @@ import PeerCacheTestTraits
         limiter.ended()
         #expect(startAll(&limiter) == [64])
         #expect(limiter.remainingCount == 135)
-        #expect(!limiter.isIdle)
         for _ in 0..<64 {
             limiter.ended()
         }
@@ -47,7 +46,6 @@ import PeerCacheTestTraits
             limiter.ended()
         }
         #expect(loaded.sorted() == Array(0..<10))
-        #expect(limiter.isIdle)
         #expect(limiter.remainingCount == 0)
         #expect(refusals <= 10, "at most one refusal per completed load")
     }
@@ -60,7 +58,6 @@ import PeerCacheTestTraits
             limiter.ended(refused: key)
         }
         #expect(attempts == 1)
-        #expect(limiter.isIdle)
         #expect(limiter.remainingCount == 5)
     }
 }
