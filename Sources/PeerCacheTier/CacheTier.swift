@@ -13,7 +13,7 @@ package final class CacheTier: BackingStore {
         self.tier = tier
         self.index = index
         // All versions share their keys, so a removal also reaches the records of a version that no peer knows at the moment. A record's
-        // fingerprint tells to which version it belongs.
+        // dataset hash tells to which version it belongs.
         keyFormat = TierKeyFormat(cluster: tier.cluster.name, cache: CacheName.base(of: cache))
         registeredAt = tier.cluster.makeStamp(above: .zero)
     }
@@ -95,6 +95,10 @@ package final class CacheTier: BackingStore {
         return await tier.write([(key: keyFormat.watermarkKey, value: record.bytes, lifetime: nil)])
     }
 
+    package func retire() {
+        tier.state.withLock { $0.watermarks[index] = nil }
+    }
+
     // MARK: Reads
 
     /// Looks up a missing key in the tier. A value is returned with the caller's `stamp`, because its original stamp might be rejected for
@@ -104,7 +108,8 @@ package final class CacheTier: BackingStore {
         of cache: CacheDescriptor,
         _ entries: CacheEntries,
         _ statistics: CacheStatistics,
-        stamp: Stamp
+        stamp: Stamp,
+        canReload: Bool
     ) async -> ReadThrough {
         guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
         guard case .record(let record) = result, case .value(let value, let expiresAt, let typeFingerprint, _) = record.content else {
@@ -119,8 +124,12 @@ package final class CacheTier: BackingStore {
         }
 
         let now = tier.cluster.time
-        let lacksFingerprint = typeFingerprint == 0 && (cache.types.isVersioned || cache.isVersion)
-        let hasCompatibleTypes = cache.acceptsFingerprint(types: typeFingerprint) && !lacksFingerprint
+        let hasCompatibleTypes =
+            if cache.types.isVersioned {
+                typeFingerprint == cache.typeFingerprint
+            } else {
+                !canReload || cache.acceptsFingerprint(types: typeFingerprint)
+            }
         guard hasCompatibleTypes, value.count <= tier.cluster.valueBytesMax else {
             statistics.counters.add(.tierMisses)
             return .unusable

@@ -37,7 +37,7 @@ extension Tier {
         // A durable store may have come back without the latest `removeAll`.
         let invalidThrough = max(watermark.stamp, expected.watermark?.stamp ?? .zero, distrusted)
         guard let record = entryValue.flatMap(TierRecord.init), record.stamp > invalidThrough else { return .miss }
-        if case .value(_, _, _, let datasetHash) = record.content, datasetHash != TierRecord.fingerprint(watermark.datasetID) {
+        if case .value(_, _, _, let hash) = record.content, hash != TierRecord.datasetHash(watermark.datasetID, for: cache) {
             return .miss
         }
         return .record(record)

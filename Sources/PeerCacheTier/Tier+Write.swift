@@ -82,7 +82,7 @@ extension Tier {
         for change in batch.changes {
             guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache) else { continue }
             guard let watermark = watermarks[change.key.cache] else { continue }
-            let datasetHash = TierRecord.fingerprint(watermark.datasetID)
+            let datasetHash = TierRecord.datasetHash(watermark.datasetID, for: cache.descriptor)
             guard let entry = entry(change, cache, tier.keyFormat, datasetHash: datasetHash) else { continue }
             if byteCount + entry.value.count > Self.writeBytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }

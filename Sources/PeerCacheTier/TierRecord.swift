@@ -8,7 +8,7 @@ package struct TierRecord: Sendable, Hashable {
         /// - Parameters:
         ///   - expiresAt: The expiry by the cluster's clock, or `nil` if the value does not expire.
         ///   - typeFingerprint: The cache's `CacheTypes.fingerprint`.
-        ///   - datasetHash: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
+        ///   - datasetHash: See ``TierRecord/datasetHash(_:for:)``. The value is invalid in any other dataset or version.
         case value([UInt8], expiresAt: WallTime?, typeFingerprint: UInt32, datasetHash: UInt64)
         /// A cache's watermark. An entry is invalid if its stamp is at or below this record's stamp.
         /// - Parameter datasetID: The dataset ID at the time of writing.
@@ -111,6 +111,12 @@ package struct TierRecord: Sendable, Hashable {
     /// Hashes a dataset ID. An entry is valid only if its dataset hash matches the dataset ID in its cache's watermark.
     package static func fingerprint(_ datasetID: String) -> UInt64 {
         publicHash(datasetID)
+    }
+
+    /// Returns the dataset hash of a cache's entries. Each version has its own, so that no other reader of their shared key accepts them.
+    static func datasetHash(_ datasetID: String, for cache: CacheDescriptor) -> UInt64 {
+        let hash = fingerprint(datasetID)
+        return cache.isVersion ? publicHash(cache.name, seed: hash) : hash
     }
 
     private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {

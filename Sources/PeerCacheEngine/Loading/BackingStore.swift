@@ -4,13 +4,16 @@ package protocol BackingStore: AnyObject, WriteObserver {
     var threads: TaskOwner.Threads { get }
 
     /// Looks up a key that no peer has. The caller puts the value in the cache.
-    /// - Parameter stamp: The stamp that the value will be stored with.
+    /// - Parameters:
+    ///   - stamp: The stamp that the value will be stored with.
+    ///   - canReload: Whether the value can be loaded again. If not, it is also accepted from a release with other types.
     func readThrough(
         _ key: HashedKey,
         of cache: CacheDescriptor,
         _ entries: CacheEntries,
         _ statistics: CacheStatistics,
-        stamp: Stamp
+        stamp: Stamp,
+        canReload: Bool
     ) async -> ReadThrough
     /// Queues a loaded value to be written to the store.
     func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
@@ -27,6 +30,8 @@ package protocol BackingStore: AnyObject, WriteObserver {
     func confirmRemovals(_ removals: [Outbox.Change]) async -> Bool
     /// Repeats a ``clear(_:upTo:_:)``, and returns whether the store has it.
     func confirmClear(upTo stamp: Stamp) async -> Bool
+    /// Discards what this peer knows about a retired cache, because another cache may get its index.
+    func retire()
     /// Returns the writes for whose keys the store has a later value or removal, or `nil` if the store did not answer.
     func supersededWrites(among writes: [Outbox.Change]) async -> [Outbox.Change]?
 }

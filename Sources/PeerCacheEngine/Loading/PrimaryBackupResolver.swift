@@ -61,8 +61,9 @@ final class PrimaryBackupResolver: MissResolver {
             return .value(found)
         }
 
-        guard replicator.isServing(key.hash) || sourceLoader.canLoad(lease.stamp) else { return .notServing }
-        let tierResult = await readThrough(key, lease)
+        let canLoad = sourceLoader.canLoad(lease.stamp)
+        guard replicator.isServing(key.hash) || canLoad else { return .notServing }
+        let tierResult = await readThrough(key, lease, callerCanLoad: canLoad)
         if case .found(let found) = tierResult {
             // The cache is reloadable even if the tier has answered every `getOrLoad` so far.
             if !cache.isDeclaredCacheOnly, sourceLoader.canLoad(lease.stamp) {
@@ -162,7 +163,7 @@ final class PrimaryBackupResolver: MissResolver {
     }
 
     /// Looks up a key in the backing store, and caches a hit as if it had been loaded.
-    func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> TierResult {
+    func readThrough(_ key: HashedKey, _ lease: LoadToken, callerCanLoad: Bool) async -> TierResult {
         // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let backingStore, lease.replaced == .zero else { return .skipped }
         // The tier's value may be older than a peer in doubt allows. Other caches still read it, because it may be the only copy
@@ -172,7 +173,8 @@ final class PrimaryBackupResolver: MissResolver {
         }
         let unanswered: TierResult = cache.requiresTier ? .unavailable : .skipped
         guard replicator.isServing(key.hash) else { return unanswered }
-        switch await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp) {
+        let canReload = callerCanLoad || sourceLoader.mayDropValues
+        switch await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp, canReload: canReload) {
         case .found(var found, let ttl):
             // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.
             found.isCacheable = fill(.value(found.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)

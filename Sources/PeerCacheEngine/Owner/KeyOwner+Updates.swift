@@ -58,7 +58,7 @@ extension KeyOwner {
         let missing = VersionedValue(found: nil, latestKnownStamp: latestStamp)
         guard cache.hasBackingStore else { return missing }
         let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)
-        let result = await primaryResolver.readThrough(key, lease)
+        let result = await primaryResolver.readThrough(key, lease, callerCanLoad: callerCanLoad)
         if case .unavailable = result, !callerCanLoad {
             return nil
         }
