@@ -123,7 +123,8 @@ extension CachePeer {
     /// The reasons why a member cannot serve all of its slots.
     private func replicationReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
         var reasons: [String] = []
-        let needed = engine.caches.all.compactMap { $0.descriptor.quorumSizes?.votersMin }.max() ?? 0
+        let registered = engine.caches.all.filter { !$0.descriptor.types.isHosted }
+        let needed = registered.compactMap { $0.descriptor.quorumSizes?.votersMin }.max() ?? 0
         let placed = routing.placement.members.count
         if placed > 0, placed < needed {
             reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)")

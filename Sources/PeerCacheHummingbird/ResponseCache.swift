@@ -62,7 +62,8 @@ public struct ResponseCache: Sendable {
         if options.staleFor > .zero, options.softTimeout == nil {
             options.softTimeout = .zero
         }
-        if options.version == nil, options.obstacleToVersions(ofCache: name) == nil {
+        // Peers of 0.5.0 could not invalidate a strict version, so a strict cache gets none unless the application asks for it.
+        if options.version == nil, options.quorumSizes == nil, options.obstacleToVersions(ofCache: name) == nil {
             options.version = .build
         }
         if options.memoryMax == nil {

@@ -60,7 +60,7 @@ package final class CacheCarrier: Plugin {
     }
 
     private func declare(_ cache: CacheDescriptor, to connection: PeerConnection) {
-        guard let sizes = cache.quorumSizes, !cluster.isObserver, connection.role == .peer else { return }
+        guard let sizes = cache.quorumSizes, !cache.types.isHosted, !cluster.isObserver, connection.role == .peer else { return }
         connection.post(cache.message(.quorumRead(sizes, placement: Self.declarationPlacement, value: .none)))
     }
 

@@ -100,7 +100,7 @@ package final class VoterDriver: Plugin {
     }
 
     /// Returns the vote table for the given quorum sizes, or `nil` if there is none yet. This does not wait for the machines.
-    func knownVotes(of sizes: QuorumSizes) -> VoteTable? {
+    package func knownVotes(of sizes: QuorumSizes) -> VoteTable? {
         summary.withLock { summary in
             summary.votes.first { $0.quorumSizes == sizes }
         }

@@ -68,7 +68,8 @@ package struct VoterServer: Plugin {
             reply.send(abstention(under: placement))
             return nil
         }
-        let secret = cache?.descriptor.secret ?? hashKey.hashSecret(cache: String(decoding: message.cache, as: UTF8.self))
+        let secret =
+            cache?.descriptor.secret ?? hashKey.hashSecret(cache: CacheName.base(of: String(decoding: message.cache, as: UTF8.self)))
         cache?.statistics.counters.add(.served)
         return Ballot(reply: reply, cache: cache, hash: secret.hash(message.key), votes: votes, placement: placement)
     }

@@ -2647,7 +2647,7 @@ const ProtobufCMessageDescriptor peercache__caches__descriptor =
   (ProtobufCMessageInit) peercache__caches__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[19] =
+static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[21] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2877,20 +2877,44 @@ static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[19] =
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    99,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, quorum_code),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, has_versions),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__cache__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 8 },
   { 90, 10 },
-  { 0, 19 }
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor peercache__cache__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Cache),
-  19,
+  21,
   peercache__cache__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__cache__number_ranges,

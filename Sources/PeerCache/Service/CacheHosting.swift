@@ -1,8 +1,8 @@
 internal import PeerCacheEngine
 
-/// Hosts the primary-backup caches that are registered only on other peers. To host a cache means to store and serve a share of its keys,
-/// without a loader. This peer learns about such caches from announcements. Every peer announces its caches on each new connection. It also
-/// announces a newly registered cache before using it.
+/// Hosts the caches that are registered only on other peers. To host a cache means to store and serve a share of its keys, without a
+/// loader. This peer learns about such caches from announcements. Every peer announces its caches on each new connection. It also
+/// announces a newly registered cache before using it. A strict cache is hosted only if it has versions.
 struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
@@ -42,6 +42,20 @@ struct CacheHosting: Plugin {
         }
     }
 
+    /// Tells all peers about the strict versions of a cache before this peer votes on them, so that a writer hears of every version from
+    /// the voters of its own write (`protocol.md, "Versions"`).
+    private func announceStrictVersions(of cache: UntypedCache) {
+        for version in caches.versions(of: cache.baseName) where version.descriptor.isStrict && isAnnouncedHere(version) {
+            Self.announce(version)
+        }
+    }
+
+    /// Observers do not pass on what they were told, because a dependency that the application has removed would never be forgotten.
+    private func isAnnouncedHere(_ cache: UntypedCache) -> Bool {
+        let wouldRelayAsObserver = isObserver && cache.descriptor.types.isHosted
+        return cache.descriptor.isAnnounced && !wouldRelayAsObserver
+    }
+
     private static func broadcast(_ cache: WireCache, in cluster: Cluster) {
         let observers = cache.concernsObservers ? cluster.directory.observers() : []
         for connection in cluster.directory.all() + observers {
@@ -55,6 +69,7 @@ struct CacheHosting: Plugin {
         guard let name = String(validating: cache.name, as: UTF8.self) else { return nil }
         var options = CacheOptions(
             copies: cache.copies,
+            readFrom: cache.quorumSizes?.readFrom ?? 1,
             ackedBy: cache.ackedBy,
             nearFor: cache.nearFor.duration,
             staleFor: cache.staleFor.duration
@@ -62,7 +77,9 @@ struct CacheHosting: Plugin {
         if let announced = cache.hostOptions {
             options.adopt(announced, storeBytes: storeBytes)
         }
-        guard (try? options.validate(cache: name)) != nil, options.quorumSizes == nil else { return nil }
+        options.replaces = replacedName(in: cache, named: name)
+        guard (try? options.validate(cache: name)) != nil, options.quorumSizes == cache.quorumSizes else { return nil }
+        guard cache.quorumSizes == nil || cache.hasVersions else { return nil }
         if let known = caches[name]?.descriptor.types {
             // If this peer only hosts the cache and the announced types or options are different, assume that a deploy is changing them,
             // and register the cache again. A relayed announcement may be outdated, so it can only supply options that are still unknown.
@@ -89,11 +106,7 @@ struct CacheHosting: Plugin {
     }
 
     private func announceAllCaches(to connection: PeerConnection) {
-        // Observers do not pass on what they were told, because a dependency that the application has removed would never be forgotten.
-        let announced = caches.all.filter { cache in
-            let wouldRelayAsObserver = isObserver && cache.descriptor.types.isHosted
-            return cache.descriptor.isAnnounced && !wouldRelayAsObserver
-        }
+        let announced = caches.all.filter(isAnnouncedHere)
         Self.announce(announced.flatMap { announcements(of: $0, for: connection) }, to: connection)
     }
 
@@ -126,7 +139,15 @@ struct CacheHosting: Plugin {
     private func handleAnnouncement(of cache: WireCache, from connection: PeerConnection) {
         guard let name = String(validating: cache.name, as: UTF8.self) else { return }
         caches.announcements.record(cache, named: name, from: connection)
-        let isNewlyHosted = host(cache) != nil
+        let isNewlyHosted = caches.announcements.hostingLock.withLock { _ in
+            let wasUnknown = caches[name] == nil
+            guard let hosted = host(cache) else { return false }
+            // Peers that disagree on a cache's options would otherwise answer each other's announcements for ever.
+            if wasUnknown {
+                announceStrictVersions(of: hosted)
+            }
+            return true
+        }
         linkToReplacedCache(cache)
         guard let known = registeredCache(for: cache) else { return }
         fieldWatch.record(cache, of: known, from: connection.peer)
@@ -134,7 +155,9 @@ struct CacheHosting: Plugin {
             Self.announceLinkedCaches(of: known)
         }
 
-        caches.recordAnnouncement(of: known, ackedBy: cache.ackedBy)
+        if cache.quorumSizes == nil {
+            caches.recordAnnouncement(of: known, ackedBy: cache.ackedBy)
+        }
         let inputs = cache.inputs.compactMap { String(validating: $0, as: UTF8.self) }
         let hasNewInputs = dependencies.add(known.name, dependsOn: inputs, isRelayed: cache.isRelayed)
 
@@ -150,9 +173,16 @@ struct CacheHosting: Plugin {
     /// Adopts the announced `replaces` option, but only for a hosted cache. A cache that this process registered must keep its own options.
     /// Otherwise a deploy that removes `replaces` would never unlink the two caches.
     private func linkToReplacedCache(_ cache: WireCache) {
-        guard let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty else { return }
-        guard let known = registeredCache(for: cache), known.descriptor.types.isHosted, known.baseName != replaced else { return }
-        links.add(known.baseName, replaces: replaced)
+        guard let known = registeredCache(for: cache), known.descriptor.types.isHosted else { return }
+        if let replaced = replacedName(in: cache, named: known.name) {
+            links.add(known.baseName, replaces: replaced)
+        }
+    }
+
+    /// A version announces that it replaces its own base name, which concerns only older peers.
+    private func replacedName(in cache: WireCache, named name: String) -> String? {
+        guard let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty else { return nil }
+        return replaced == CacheName.base(of: name) ? nil : replaced
     }
 
     private func registeredCache(for cache: WireCache) -> UntypedCache? {
@@ -161,12 +191,12 @@ struct CacheHosting: Plugin {
 }
 
 extension CacheDescriptor {
-    fileprivate var isAnnounced: Bool { quorumSizes == nil && failure == nil }
+    fileprivate var isAnnounced: Bool { failure == nil }
 }
 
 extension WireCache {
     /// Observers store no values, but their writes must reach derived values and linked caches.
-    fileprivate var concernsObservers: Bool { !inputs.isEmpty || !replaces.isEmpty }
+    fileprivate var concernsObservers: Bool { !inputs.isEmpty || !replaces.isEmpty || hasVersions }
 
     fileprivate init(_ cache: UntypedCache, inputs: [String]? = nil) {
         let options = cache.descriptor.options
@@ -198,6 +228,8 @@ extension WireCache {
             hostOptions?.requiresTier = cache.descriptor.throwsIfUnreachable && !cache.descriptor.hasLoader
         }
         fields = cache.fields.definitions
+        quorumSizes = cache.descriptor.quorumSizes
+        hasVersions = cache.descriptor.isVersion || cache.otherVersions.node.hasOtherVersions
         self.inputs = inputNames.map { Array($0.utf8) }
     }
 }

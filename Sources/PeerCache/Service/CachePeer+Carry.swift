@@ -32,10 +32,11 @@ extension CachePeer {
     /// Returns the name under which the store knows a new cache. A strict cache continues with the entries that this peer has carried for
     /// it, and never with those of a hosted primary-backup cache, which no quorum has written.
     func storeName(ofCache name: String, options: CacheOptions, types: CacheTypes) -> String {
-        guard let sizes = options.quorumSizes else {
-            return engine.caches.versionPlaces.storeName(of: name, hasSourceVersions: types.isVersioned)
+        if let place = sharedPlace(ofCache: name, options: options, types: types) {
+            return place
         }
-        let isHosted = engine.caches[name]?.descriptor.types.isHosted == true
+        guard let sizes = options.quorumSizes else { return name }
+        let isHosted = types.isHosted || engine.caches[name]?.descriptor.types.isHosted == true
         let isCarried = engine.caches.carriedCache(named: name, with: sizes) != nil
         return isHosted || isCarried ? Self.carriedStoreName(name, sizes) : name
     }

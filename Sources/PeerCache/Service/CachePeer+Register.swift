@@ -33,7 +33,9 @@ extension CachePeer {
         let mayVote = failure == nil && !cluster.lifecycle.isAlone
         let quorumSizes = mayVote ? options.quorumSizes : nil
         let votes = quorumSizes.flatMap { voters.votes(of: $0) }
-        let secret = hashKey.hashSecret(cache: name)
+        let baseSecret = hashKey.hashSecret(cache: CacheName.base(of: name))
+        // A key has the same voters in all versions of a strict cache, so that their quorums overlap.
+        let secret = quorumSizes == nil ? hashKey.hashSecret(cache: name) : baseSecret
         let replaced = engine.caches[name]
         let hadRenewedEntries = replaced?.descriptor.renewsNearEntries ?? false
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
@@ -44,7 +46,7 @@ extension CachePeer {
                 secret: secret,
                 metrics: metrics.cacheMetrics(name)
             )
-            definition.baseSecret = hashKey.hashSecret(cache: CacheName.base(of: name))
+            definition.baseSecret = baseSecret
             definition.index = index
             definition.failure = conflict ?? failure
             if definition.failure == nil {
@@ -129,7 +131,7 @@ extension CachePeer {
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"]
             )
         }
-        if options.isImplicitlyStrict {
+        if options.isImplicitlyStrict, !types.isHosted {
             logger.notice(
                 """
                 Cache is strict because `ackedBy` equals `copies`, so `update` and `touch` throw; for a fast cache that survives a crash, \
@@ -143,10 +145,10 @@ extension CachePeer {
     /// Makes the placement account for a new cache, and announces the cache if this process has registered it.
     private func updatePlacement(for cache: UntypedCache, types: CacheTypes) {
         if !types.isHosted {
-            engine.updater.cachesChanged(isStrict: cache.descriptor.quorumSizes != nil)
+            engine.updater.cachesChanged(isStrict: cache.descriptor.isStrict)
             CacheHosting.announce(cache)
             CacheHosting.announceLinkedCaches(of: cache)
-        } else if !isPlaced(cache) {
+        } else if !cache.descriptor.isStrict, !isPlaced(cache) {
             // Use a task, because announced caches are registered on an event loop, and the event loop must not block.
             cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }
         }

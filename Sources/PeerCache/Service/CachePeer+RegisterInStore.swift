@@ -7,7 +7,11 @@ extension CachePeer {
     func registerInStore(_ name: String, options: CacheOptions, types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
         if let sizes = options.quorumSizes, !cluster.lifecycle.isAlone {
-            try check(sizes, cache: name)
+            // A peer that only hosts the cache follows the settings of those that have registered it.
+            if !types.isHosted {
+                try checkSettings(for: sizes, cache: name)
+            }
+            try addVoter(for: sizes, cache: name, isHosted: types.isHosted)
         }
         guard options.tier != true || configuration.tier != nil else {
             throw PeerCacheError(
@@ -25,6 +29,10 @@ extension CachePeer {
         do throws(StoreError) {
             let index = try engine.store.register(storeName(ofCache: name, options: options, types: types))
             engine.store.isolateWatermark(of: index, isStrict: options.quorumSizes != nil)
+            if options.quorumSizes != nil, CacheName.isVersion(name.utf8), engine.caches[name] == nil {
+                // This peer may have voted on the version's removals in another place, until it retired the version.
+                engine.store.raiseClearWatermark(index, to: engine.caches.storePlaces.lastRetirement)
+            }
             if types.isVersioned {
                 engine.store.setVersioned(index)
             }
@@ -43,7 +51,7 @@ extension CachePeer {
         }
     }
 
-    private func check(_ sizes: QuorumSizes, cache name: String) throws(PeerCacheError) {
+    private func checkSettings(for sizes: QuorumSizes, cache name: String) throws(PeerCacheError) {
         guard configuration.minimumPeers != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
@@ -59,12 +67,20 @@ extension CachePeer {
                     + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2"
             )
         }
+    }
+
+    private func addVoter(for sizes: QuorumSizes, cache name: String, isHosted: Bool) throws(PeerCacheError) {
+        guard voters.knownVotes(of: sizes) == nil else { return }
         guard voters.votes(of: sizes) != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.quorumSizesMax) combinations of copies, readFrom "
                     + "and ackedBy; use one of the existing combinations"
             )
+        }
+        if isHosted {
+            // The new voter needs the placement. Use a task, because announced caches are registered on an event loop.
+            cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: true) }
         }
     }
 

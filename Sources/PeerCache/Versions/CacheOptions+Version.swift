@@ -51,9 +51,6 @@ extension CacheOptions {
         if name.utf8.count > CacheName.baseBytesMax {
             return "a cache with a version needs a name of at most \(CacheName.baseBytesMax) bytes"
         }
-        if quorumSizes != nil {
-            return "a strict cache has no versions, because only the peers that register it store it; use nil, or a fast cache"
-        }
         if throwsIfUnreachable || acrossRegions == .values {
             return "a new version would discard values that exist only in the cache; use nil, and make the new type decode the old values"
         }

@@ -6,7 +6,9 @@ extension CachePeer {
     func registerOwnVersion(of baseName: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         // An invalid version is left out of the name, so that the validation reports it for the name that the application has chosen.
         let hasVersion = options.version != nil && !baseName.isEmpty && options.obstacleToVersions(ofCache: baseName) == nil
-        let requestedName = hasVersion ? CacheName.version(types.id, of: baseName) : baseName
+        // Other quorum sizes make another version, because peers that disagree on them reject each other's requests.
+        let id = options.quorumSizes.map { publicHash("\($0.code)", seed: types.id) } ?? types.id
+        let requestedName = hasVersion ? CacheName.version(id, of: baseName) : baseName
         let name = engine.caches.chooseOwnVersion(requestedName, of: baseName)
 
         var types = types
@@ -19,6 +21,21 @@ extension CachePeer {
             hostIfOnlyInTier(replacedName)
         }
         return cache
+    }
+
+    /// Returns the store's name for a cache that takes the place of a retired one, or `nil` if the cache needs a place of its own.
+    func sharedPlace(ofCache name: String, options: CacheOptions, types: CacheTypes) -> String? {
+        let places = engine.caches.storePlaces
+        let kind = StorePlaces.Kind(hasSourceVersions: types.isVersioned, isStrict: options.quorumSizes != nil)
+        if CacheName.isVersion(name.utf8) {
+            return places.assignPlace(to: name, replacing: options.replaces, kind: kind)
+        }
+        guard options.quorumSizes == nil else { return nil }
+        guard engine.caches[name] == nil else { return places.storeName(of: name) }
+        // A removal that is still queued for the retired cache must not reach values that exist only in the cache.
+        let mayBeCacheOnly = options.throwsIfUnreachable || options.ackedBy > 1 || types.hostOptions?.requiresTier == true
+        guard let replacedName = options.replaces, !mayBeCacheOnly else { return nil }
+        return places.assignPlace(to: name, replacing: replacedName, kind: kind)
     }
 
     /// Makes a replaced cache known even if its last instance has stopped before this one started. Its retirement then empties it in the

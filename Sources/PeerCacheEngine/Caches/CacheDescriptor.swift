@@ -11,6 +11,8 @@ package final class CacheDescriptor: Sendable {
     package let typeFingerprint: UInt32
     package let secret: HashSecret
     package let baseSecret: HashSecret
+    /// See ``fenceID(_:)``.
+    private let fenceSalt: UInt64
     /// The application's loader.
     package let loader: ErasedLoader?
     /// This is stored, because comparing `loader` with `nil` copies the loader and retains its closures.
@@ -59,6 +61,7 @@ package final class CacheDescriptor: Sendable {
         typeFingerprint = definition.types.fingerprint
         secret = definition.secret
         baseSecret = definition.baseSecret
+        fenceSalt = isVersion && definition.strictSupport != nil ? publicHash(name) : 0
         loader = definition.loader
         hasLoader = definition.loader != nil
         loadsOnCaller = !definition.options.loadsOnOwner && !cluster.isObserver
@@ -137,6 +140,11 @@ package final class CacheDescriptor: Sendable {
 
     package func id(_ hash: UInt64) -> KeyID {
         KeyID(hash: hash, cache: index)
+    }
+
+    /// Identifies a key in ``RecentInvalidations``. The hash alone is not enough, because it is the same in all strict versions.
+    func fenceID(_ hash: UInt64) -> UInt64 {
+        hash ^ fenceSalt
     }
 
     /// Returns a tombstone to write in place of `value` if `value` cannot be stored. The tombstone removes the key's old entry.

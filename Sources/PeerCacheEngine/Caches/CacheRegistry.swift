@@ -71,7 +71,7 @@ package final class CacheRegistry: Sendable {
 
     private let state = Lock(State())
     package let announcements = CacheAnnouncements()
-    package let versionPlaces = VersionPlaces()
+    package let storePlaces = StorePlaces()
 
     package var firstError: (any Error)? { state.withLock { $0.firstError } }
     package var all: [UntypedCache] { state.withLock { $0.all } }

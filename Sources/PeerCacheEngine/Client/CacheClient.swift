@@ -167,7 +167,10 @@ package final class CacheClient: Sendable {
         waiting policy: WaitPolicy,
         _ write: () async throws -> WriteReceipt
     ) async throws -> WriteReceipt {
-        try await otherVersions.invalidating([key.bytes], afterWriteWaiting: policy) {
+        if cache.isStrict, !policy.hasFallback {
+            return try await otherVersions.removing(key) { try await derivedValues.changing(.keys([key.hash]), write) }
+        }
+        return try await otherVersions.invalidating([key.bytes], afterWriteWaiting: policy) {
             try await derivedValues.changing(.keys([key.hash]), write)
         }
     }

@@ -18,7 +18,7 @@ package final class InvalidationFences: Sendable {
 
     package func invalidationFence(for key: HashedKey) -> InvalidationFence {
         InvalidationFence(
-            keyStamp: recentInvalidations.entry(for: key.hash)?.stamp ?? .zero,
+            keyStamp: recentInvalidations.entry(for: cache.fenceID(key.hash))?.stamp ?? .zero,
             hasPendingTags: pendingRemovals.hasTags(in: cache.index)
         )
     }
@@ -58,7 +58,8 @@ package final class InvalidationFences: Sendable {
                 return true
             }
             // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
-            guard let recent = recentInvalidations.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
+            let id = cache.fenceID(keys.hashes[position])
+            guard let recent = recentInvalidations.entry(for: id), recent.placement != placement else { return false }
             return recent.stamp.time + ByteStore.tombstoneLifetime > cluster.time
         }
     }

@@ -26,11 +26,14 @@ extension Invalidator {
 
     /// - Parameter placement: The placement's digest from before the removal. A later one could name an owner that has missed the removal.
     func noteInvalidation(of key: HashedKey, at stamp: Stamp, under placement: UInt64) {
-        let isGenerationFull = pendingRemovals.recent.record(key.hash, .init(stamp: stamp, placement: placement))
+        let isGenerationFull = pendingRemovals.recent.record(cache.fenceID(key.hash), .init(stamp: stamp, placement: placement))
         guard isGenerationFull else { return }
         let caches = replicator.caches.byIndex
-        let hashes = writes.journal.unreplicatedKeys.compactMap { caches[$0.cache]?.descriptor.hash($0.bytes) }
-        pendingRemovals.recent.startGeneration(keeping: Set(hashes))
+        let ids = writes.journal.unreplicatedKeys.compactMap { key -> UInt64? in
+            guard let cache = caches[key.cache]?.descriptor else { return nil }
+            return cache.fenceID(cache.hash(key.bytes))
+        }
+        pendingRemovals.recent.startGeneration(keeping: Set(ids))
     }
 
     /// Removes a key from the healthy replicas, because they serve its reads while the owner is sick.

@@ -50,7 +50,7 @@ package final class Invalidator: Sendable {
         do {
             guard startedAt < deadline else { throw CancellationError() }
             let deadline = min(deadline, try await preconditions.prepare())
-            try await Deadline.limit(to: deadline) { try await removeWithDerivedValues(key) }
+            try await Deadline.limit(to: deadline) { try await removeWithDerivedValues(key, waiting: .unlessSlow()) }
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
             pendingRemovals.enqueue(.key(OwnedKey(key, of: cache)))
@@ -73,11 +73,11 @@ package final class Invalidator: Sendable {
         }
     }
 
-    private func removeWithDerivedValues(_ key: HashedKey) async throws {
+    func removeWithDerivedValues(_ key: HashedKey, waiting policy: WaitPolicy) async throws {
         statistics.counters.add(.removes)
         let sequenceNumber = pendingRemovals.sequenceNumber
         let removal: RecentInvalidations.Entry = try await derivedValues.changing(.keys([key.hash])) {
-            let acknowledged = try await removeAtOwner(key, waiting: .unlessSlow())
+            let acknowledged = try await removeAtOwner(key, waiting: policy)
             pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
             return acknowledged
         }

@@ -118,7 +118,7 @@ package final class RemovalRetrier: Sendable {
 
         // The owner waits for no replica here, but if `ackedBy` exceeds one, a takeover relies on the replicas having every removal.
         // An invalidated key waits for the replicas too, because its fence can end with the replay.
-        if cache.descriptor.ackedBy > 1 || pendingRemovals.recent.entry(for: key.hash) != nil {
+        if cache.descriptor.ackedBy > 1 || pendingRemovals.recent.entry(for: cache.descriptor.fenceID(key.hash)) != nil {
             let isConfirmed = await cache.invalidator.confirmRemovalAtReplicas(of: key, at: stamp.predecessor)
             guard isConfirmed else { return false }
         }

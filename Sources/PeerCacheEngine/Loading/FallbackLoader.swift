@@ -121,7 +121,7 @@ package final class FallbackLoader: Sendable {
         load: @escaping @Sendable (Stamp) async -> LoadResult
     ) -> SingleFlight.Miss {
         let writeStamp = writeStamps.withLock { $0[Self.writeStampIndex(of: key)] }
-        let keyFence = max(pendingRemovals.recent.loadFence(for: key.hash), store.clearWatermark(cache.index))
+        let keyFence = max(pendingRemovals.recent.loadFence(for: cache.fenceID(key.hash)), store.clearWatermark(cache.index))
         let makeMiss = { @Sendable [self] (tagFence: Stamp) in
             let fence = max(keyFence, tagFence)
             return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: fence), latestKnownStamp: fence, load: load)

@@ -94,9 +94,10 @@ extension Replicator {
         }
     }
 
-    /// Returns the caches whose values another peer stores in other types, unless those values cannot be loaded again.
+    /// Returns the primary-backup caches whose values another peer stores in other types, unless those values cannot be loaded again.
     func cachesWithOtherTypes(at other: PeerID) -> [UntypedCache] {
-        caches.all.filter { $0.sourceLoader.mayDropValues && caches.announcements.hasOtherTypes(other, than: $0.descriptor) }
+        let reloadable = caches.all.filter { !$0.descriptor.isStrict && $0.sourceLoader.mayDropValues }
+        return reloadable.filter { caches.announcements.hasOtherTypes(other, than: $0.descriptor) }
     }
 
     private func pull(

@@ -28,6 +28,8 @@ package final class CacheAnnouncements: Sendable {
     private static let cachesMax = 4096
 
     private let state = Lock(State())
+    /// Held while an announced cache is hosted and passed on, so that its requests on other connections wait for both.
+    package let hostingLock = Lock(())
 
     /// Call this before hosting the cache. A concurrent retirement then either fails, or has ended and the cache is hosted again.
     package func record(_ cache: WireCache, named name: String, from connection: PeerConnection) {

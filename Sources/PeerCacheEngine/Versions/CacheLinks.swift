@@ -104,6 +104,9 @@ package final class CacheLinks: Sendable {
     /// Unlinks a cache that the registry no longer has.
     func remove(_ cache: UntypedCache) {
         updateNodes(around: cache.baseName)
+        if caches.versions(of: cache.baseName).isEmpty {
+            state.withLock { $0.replacedNames[cache.baseName] = nil }
+        }
     }
 
     private func hasInvalidated(_ baseName: String) -> Bool {

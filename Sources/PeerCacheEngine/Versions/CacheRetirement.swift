@@ -84,7 +84,7 @@ package final class CacheRetirement: Plugin {
     private func mayDiscard(_ cache: UntypedCache) -> Bool {
         guard !isInUse(cache), !cache.descriptor.isDeclaredCacheOnly else { return false }
         // An older peer does not announce that a cache holds sessions, but its `ackedBy` suggests it.
-        return cache.descriptor.ackedBy == 1 || cache.sourceLoader.isReloadable
+        return cache.descriptor.ackedBy == 1 || cache.descriptor.isStrict || cache.sourceLoader.isReloadable
     }
 
     private func isInUse(_ cache: UntypedCache) -> Bool {
@@ -143,7 +143,7 @@ package final class CacheRetirement: Plugin {
 
     private func clear(_ cache: UntypedCache) async -> Bool {
         let stamp = cluster.makeStamp(above: .zero)
-        // A concurrent retirement may have given the cache's place in the store to another version.
+        // A concurrent retirement may have given the cache's place in the store to another cache.
         guard caches[cache.name]?.index == cache.index else { return true }
         cache.bulkRemover.clearLocally(upTo: stamp)
         // Versions share their keys in the tier, so one that remains keeps invalidating them.
@@ -157,11 +157,16 @@ package final class CacheRetirement: Plugin {
             caches.announcements.endRetirement(of: cache.name) {
                 guard caches.remove(cache) else { return }
                 // A user may have come and gone since the previous step.
-                cache.bulkRemover.clearLocally(upTo: cluster.makeStamp(above: .zero))
+                let stamp = cluster.makeStamp(above: .zero)
+                cache.bulkRemover.clearLocally(upTo: stamp)
                 cache.entries.store.setStaleWindow(cache.index, to: .zero)
                 // Releasing a quota needs no memory, so it cannot fail.
                 try? cache.entries.store.setQuota(cache.index, nil)
-                caches.versionPlaces.release(cache.name)
+                cache.bulkRemover.backingStore?.retire()
+                caches.storePlaces.release(cache.name, emptiedUpTo: stamp)
+                if caches.versions(of: cache.baseName).isEmpty {
+                    cache.statistics.metrics.storeIndices.withLock { $0 = [] }
+                }
                 links.remove(cache)
                 dependencies.remove(cache.descriptor)
                 cluster.logger.info(

@@ -39,6 +39,33 @@ package struct OtherVersions: Sendable {
         }
     }
 
+    /// Runs a write of a strict cache, and then removes the key from the other versions. Unlike an invalidation, that must succeed.
+    func removing(_ key: HashedKey, after write: () async throws -> WriteReceipt) async throws -> WriteReceipt {
+        let deadline = ClusterClock.monotonicNow + cluster.callTimeout
+        let receipt: WriteReceipt
+        do {
+            receipt = try await write()
+        } catch {
+            queueInvalidation(of: [key.bytes])
+            throw error
+        }
+        guard noteWrite() else { return receipt }
+        for other in links.otherVersions(of: cache) {
+            do {
+                let otherKey = other.descriptor.key(key.bytes)
+                try await Deadline.limit(to: deadline) {
+                    try await other.invalidator.removeWithDerivedValues(otherKey, waiting: .untilTimeout)
+                }
+            } catch {
+                queueInvalidation(of: [key.bytes])
+                try Task.checkCancellation()
+                let message = "Cache \"\(cache.name)\": the key was written, but another version may still return its old value."
+                throw EngineError(.indeterminate, cluster.explain(message), underlying: error)
+            }
+        }
+        return receipt
+    }
+
     /// Invalidates written keys in the background.
     package func queueInvalidation(of keys: @autoclosure () -> [[UInt8]]) {
         guard noteWrite() else { return }

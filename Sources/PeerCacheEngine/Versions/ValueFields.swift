@@ -15,9 +15,8 @@ package final class ValueFields: Sendable {
     private let state = Lock(State())
 
     init(of cache: CacheDescriptor) {
-        // The other caches cannot take a version, which is the remedy.
-        let isWatched = !cache.isStrict && !cache.isDeclaredCacheOnly
-        remainingSamples = Atomic(isWatched ? Self.sampleCount : 0)
+        // Cache-only values cannot take a version, which is the remedy.
+        remainingSamples = Atomic(cache.isDeclaredCacheOnly ? 0 : Self.sampleCount)
     }
 
     package var definitions: [TypeFields] { state.withLock { $0.definitions } }

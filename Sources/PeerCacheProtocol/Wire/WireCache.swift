@@ -1,7 +1,6 @@
 package import PeerCacheCore
 
-/// Describes a primary-backup cache in an `announceCaches` request. The description lets a peer store values for a cache it has not
-/// registered.
+/// Describes a cache in an `announceCaches` request. The description lets a peer store values for a cache it has not registered.
 package struct WireCache: Hashable, Sendable {
     /// The cache's name, in UTF-8.
     package var name: [UInt8]
@@ -23,6 +22,10 @@ package struct WireCache: Hashable, Sendable {
     package var hostOptions: HostOptions?
     /// The definitions of the types that the sender has seen in the cache's values.
     package var fields: [TypeFields] = []
+    /// The sizes of a strict cache, or `nil` for a primary-backup cache.
+    package var quorumSizes: QuorumSizes?
+    /// Whether the cache is a version, or the sender knows a version of it.
+    package var hasVersions = false
 
     package static let inputsMax = 32
     package static let fieldsMax = 64

@@ -20,7 +20,10 @@ package enum WireCaches {
         message.replaces = arena.data(cache.replaces)
         (message.n_inputs, message.inputs) = arena.repeated(cache.inputs.map { arena.data($0) })
         (message.n_fields, message.fields) = arena.repeated(cache.fields.flatMap { [$0.type, $0.properties] })
-        message.copies = UInt32(clamping: cache.copies)
+        // An older peer would host a strict cache as a primary-backup cache, unless its number of copies is invalid.
+        message.copies = cache.quorumSizes == nil ? UInt32(clamping: cache.copies) : 0
+        message.quorum_code = cache.quorumSizes?.code ?? 0
+        message.has_versions = cache.hasVersions ? 1 : 0
         message.acked_by = UInt32(clamping: cache.ackedBy)
         message.near_ms = cache.nearFor.milliseconds
         message.stale_ms = cache.staleFor.milliseconds
@@ -50,10 +53,11 @@ package enum WireCaches {
 
     private static func decode(_ message: Peercache__Cache) throws(WireError) -> WireCache {
         guard message.n_inputs <= WireCache.inputsMax, message.n_fields <= 2 * WireCache.fieldsMax else { throw .tooManyItems }
+        let quorumSizes = QuorumSizes(code: message.quorum_code)
         var cache = WireCache(
             name: Array(try WireDecoder.cacheName(message.name)),
             type: message.fingerprint,
-            copies: Int(message.copies),
+            copies: quorumSizes?.copies ?? Int(message.copies),
             ackedBy: Int(message.acked_by),
             nearFor: TimeToLive(milliseconds: message.near_ms),
             staleFor: TimeToLive(milliseconds: message.stale_ms),
@@ -61,6 +65,8 @@ package enum WireCaches {
             isRelayed: message.relayed != 0,
             replaces: Array(try WireDecoder.cacheName(message.replaces))
         )
+        cache.quorumSizes = quorumSizes
+        cache.hasVersions = message.has_versions != 0
         let inputs = UnsafeBufferPointer(start: message.inputs, count: message.n_inputs)
         cache.inputs = try inputs.map(WireDecoder.cacheName).map(Array.init)
         let hashes = UnsafeBufferPointer(start: message.fields, count: message.n_fields)

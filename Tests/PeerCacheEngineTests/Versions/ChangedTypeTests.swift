@@ -104,22 +104,69 @@ import Testing
         try await withTestCluster(1, configure: configure) { try await expectSessions(on: $0.peers[0]) }
     }
 
+    /// Nothing declares these values cache-only, but no caller could load them again.
+    @Test(arguments: [false, true]) func writtenValuesInTheTierSurviveAMovedType(readsWithUpdate: Bool) async throws {
+        let store = MemoryTierStore()
+        try await withPeer(using: store) { peer in
+            try await peer.cache("carts", key: Int.self, value: Product.self).set(1, Product(price: 1))
+        }
+        try await withPeer(using: store) { peer in
+            let carts = peer.cache("carts", key: Int.self, value: MovedProduct.self)
+            if readsWithUpdate {
+                try await carts.update(1) { #expect($0 == MovedProduct(price: 1)) }
+            }
+            try await carts.expect(1, MovedProduct(price: 1))
+        }
+    }
+
+    @Test(arguments: [false, true]) func readerThatCanLoadIgnoresTheTiersOldCodec(usesClosure: Bool) async throws {
+        let store = MemoryTierStore()
+        try await withPeer(using: store) { peer in
+            try await peer.cache("names", key: Int.self, value: String.self, codec: .json).set(1, "name")
+        }
+        try await withPeer(using: store) { peer in
+            if usesClosure {
+                let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8)
+                let name = try await names.getOrLoad(1) { "name" }
+                #expect(name == "name")
+            } else {
+                try await peer.cache("names", key: Int.self, value: String.self, codec: .utf8) { _ in "name" }.expect(1, "name")
+            }
+        }
+    }
+
+    @Test func cacheWithoutALoaderIgnoresTheTierRecordsOfAVersion() async throws {
+        let store = MemoryTierStore()
+        try await withPeer(using: store) { try await catalog.products(on: $0, release: 2).expectCurrentValues() }
+        try await withPeer(using: store) { peer in
+            try await peer.cache("products", key: Int.self, value: String.self, options: .cacheOnly()).expect(1, nil)
+        }
+    }
+
+    /// Runs a cluster of one peer until its writes have reached the tier.
+    private func withPeer(using store: MemoryTierStore, _ body: (CachePeer) async throws -> Void) async throws {
+        try await withTestCluster(1, configure: { $0.tier = .store(store) }) { cluster in
+            try await body(cluster.peers[0])
+            try await ClusterClock.sleep(for: .seconds(3))
+        }
+    }
+
     // Local types have the same name in all functions, so these two stand for one type in two releases.
 
-    private func readOldStop(on peer: CachePeer, version: CacheOptions.Version?) async throws {
+    private func readOldStop(on peer: CachePeer, options: CacheOptions) async throws {
         struct Stop: Codable {
             var name = "stop"
         }
-        _ = try await peer.cache("stops", key: Int.self, value: [Stop].self, options: .init(version: version)) { _ in [Stop()] }.get(1)
+        _ = try await peer.cache("stops", key: Int.self, value: [Stop].self, options: options) { _ in [Stop()] }.get(1)
     }
 
     /// Returns a function that empties the cache.
-    private func readNewStop(on peer: CachePeer, version: CacheOptions.Version?) async throws -> () async -> Void {
+    private func readNewStop(on peer: CachePeer, options: CacheOptions) async throws -> () async -> Void {
         struct Stop: Codable {
             var name = "stop"
             var platform: Int?
         }
-        let stops = peer.cache("stops", key: Int.self, value: [Stop].self, options: .init(version: version)) { _ in [Stop(platform: 4)] }
+        let stops = peer.cache("stops", key: Int.self, value: [Stop].self, options: options) { _ in [Stop(platform: 4)] }
         _ = try await stops.get(1)
         return { await stops.invalidateAll() }
     }
@@ -131,9 +178,9 @@ import Testing
             func finding() async -> Finding? {
                 await newPeer.clusterStatus().conditionFindings.first { $0.title.contains("different fields") }
             }
-            try await readOldStop(on: cluster.peers[0], version: nil)
-            try await readOldStop(on: cluster.peers[1], version: nil)
-            let invalidateAll = try await readNewStop(on: newPeer, version: changesVersion ? 2 : nil)
+            try await readOldStop(on: cluster.peers[0], options: CacheOptions())
+            try await readOldStop(on: cluster.peers[1], options: CacheOptions())
+            let invalidateAll = try await readNewStop(on: newPeer, options: CacheOptions(version: changesVersion ? 2 : nil))
             try await ClusterClock.sleep(for: .seconds(2))
             let isLogged = log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains("stops") }
             #expect(isLogged == !changesVersion)
@@ -147,6 +194,21 @@ import Testing
 
             await invalidateAll()
             try await PeerCacheTestSupport.eventually("the finding has cleared") { await finding() == nil }
+        }
+    }
+
+    @Test func addedFieldOfAStrictCacheIsReported() async throws {
+        let log = RecordedLog()
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            configuration.logger = log.logger
+            configuration.minimumPeers = 2
+        }
+        try await withTestCluster(2, configure: configure) { cluster in
+            try await readOldStop(on: cluster.peers[0], options: .strict)
+            _ = try await readNewStop(on: cluster.peers[1], options: .strict)
+            try await PeerCacheTestSupport.eventually("the difference is logged") {
+                log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains("stops") }
+            }
         }
     }
 }

@@ -175,4 +175,49 @@ import Testing
             try await own.expectCurrentValues()
         }
     }
+
+    /// The registrations stand for the announcements of instances that come and go. Each release is the only user of its name.
+    @Test func renamedCachesShareTheirPlacesInTheStore() async throws {
+        try await withTestCluster(1) { cluster in
+            let peer = cluster.peers[0]
+            let own = catalog.products(on: peer, release: 0)
+            let options = CacheOptions(replaces: "products")
+            var indices: Set<CacheIndex> = []
+            for first in stride(from: 0, to: 200, by: 50) {
+                for release in first..<first + 50 {
+                    let types = CacheTypes.hosted(fingerprint: 1, isVersioned: false)
+                    let hosted = peer.register("products-\(release)", options: options, types: types, loader: nil)
+                    try #require(hosted.descriptor.failure == nil)
+                    indices.insert(hosted.index)
+                }
+                try await PeerCacheTestSupport.eventually("the releases are retired") { peer.engine.caches.all.count == 1 }
+            }
+            #expect(indices.count == 50)
+            #expect(peer.engine.links.names(linkedTo: "products").isEmpty)
+            try await own.expectCurrentValues()
+        }
+    }
+
+    @Test func renamedCacheTakesThePlaceOfARetiredOneWithoutItsValues() async throws {
+        try await withTestCluster(1) { cluster in
+            let host = cluster.peers[0]
+            var previous: CachePeer?
+            var indices: Set<CacheIndex> = []
+            for release in 1...5 {
+                let peer = try await cluster.join()
+                let options = CacheOptions(nearFor: .zero, replaces: release == 1 ? nil : "products-\(release - 1)")
+                let products = catalog.products(on: peer, release: release, name: "products-\(release)", options: options)
+                if let previous {
+                    try await cluster.stop(previous)
+                }
+                try await cluster.waitForCaches(1)
+                try await products.expectCurrentValues()
+                try await products.expectCurrentValues()
+                #expect(catalog.loadCount == release * Catalog.keys.count)
+                indices.formUnion(host.engine.caches.all.map(\.index))
+                previous = peer
+            }
+            #expect(indices.count == 3, "the first name keeps its place, and the later ones take turns")
+        }
+    }
 }

@@ -213,7 +213,7 @@ import Testing
     }
 
     @Test func versionIsRejectedWhereItCannotWork() async throws {
-        let cases = [("c", CacheOptions.cacheOnly()), ("c", .strict), (String(repeating: "c", count: 104), CacheOptions())]
+        let cases = [("c", CacheOptions.cacheOnly()), (String(repeating: "c", count: 104), CacheOptions())]
         for (name, var options) in cases {
             options.version = 2
             let cache = try CachePeer.alone().cache(name, key: Int.self, value: Int.self, options: options)

@@ -475,10 +475,12 @@ struct  Peercache__Cache
   protobuf_c_boolean shares_tier;
   size_t n_fields;
   uint64_t *fields;
+  uint32_t quorum_code;
+  protobuf_c_boolean has_versions;
 };
 #define PEERCACHE__CACHE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__cache__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL }
+    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0 }
 
 
 struct  Peercache__TagRemovals

@@ -20,6 +20,7 @@ struct Stop: Codable, Sendable {
 /// Caches of ``Stop``, which differ in how they handle a new release. A key has the form `CACHE-N`.
 ///
 /// - `numbered` has no version at first, and version 2 in the next release.
+/// - `strict` is like `numbered`, but uses quorums.
 /// - `built` follows the executable.
 /// - `forgotten` never has a version.
 /// - `visits` is cache-only.
@@ -46,8 +47,10 @@ struct ReleaseCaches: Sendable {
         var caches = ["forgotten": register("forgotten", plain)]
         #if NEXT_RELEASE
         caches["numbered"] = register("numbered", CacheOptions(nearFor: .zero, version: 2))
+        caches["strict"] = register("strict", CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, version: 2))
         #else
         caches["numbered"] = register("numbered", plain)
+        caches["strict"] = register("strict", .strict)
         #endif
         #if !RELEASED
         caches["built"] = register("built", CacheOptions(nearFor: .zero, version: .build))

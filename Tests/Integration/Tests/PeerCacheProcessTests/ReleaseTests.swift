@@ -55,7 +55,7 @@ import Testing
     }
 
     @Test func releasesKeepTheirOwnValuesThroughACanaryADeployAndARollback() async throws {
-        let versioned = ["numbered", "built"]
+        let versioned = ["numbered", "built", "strict"]
         let caches = versioned + ["forgotten"]
         try await UpgradeCluster.run([.current, .current, .current], scenario: .releases) { cluster in
             func expectVisits() async {
@@ -90,8 +90,9 @@ import Testing
             try await cluster.stop(oldMembers[2])
             await expectRow("canary", in: caches, cluster)
             for cache in versioned {
-                try await eventually("only two copies of one version remain") {
-                    try await counts(of: cache, in: cluster.members).entries <= 2 * Self.keyCount
+                let copies = cache == "strict" ? 3 : 2
+                try await eventually("only the copies of one version remain") {
+                    try await counts(of: cache, in: cluster.members).entries <= copies * Self.keyCount
                 }
             }
             try await changeRows(in: caches, cluster, finally: "deployed")
