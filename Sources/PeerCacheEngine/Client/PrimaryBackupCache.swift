@@ -12,7 +12,6 @@ package final class PrimaryBackupCache: Consistency {
     let nearCache: NearEntries
     let requests: SharedRequests
     let inputs: InputTracker
-    let fences: InvalidationFences
     let primaryResolver: PrimaryBackupResolver
     let keyLoader: KeyLoader
     let fallbackLoader: FallbackLoader
@@ -30,7 +29,6 @@ package final class PrimaryBackupCache: Consistency {
         nearCache = local.nearCache
         requests = local.requests
         inputs = local.inputs
-        fences = local.fences
         primaryResolver = loader.primaryResolver
         keyLoader = loader.keyLoader
         fallbackLoader = loader.fallbackLoader
@@ -206,7 +204,7 @@ package final class PrimaryBackupCache: Consistency {
                 return .failed(.missedAtReplicas(wasOwnerConnected: cluster.health[unresponsive] != .longDisconnected))
             case .load, .wait, .fail:
                 if cluster.tasks.isStopped {
-                    throw EngineError(.shuttingDown, "The peer has stopped.")
+                    throw SingleFlight.stopped
                 }
                 if cluster.isObserver, routing.placement.isEmpty {
                     throw router.noOwnerError

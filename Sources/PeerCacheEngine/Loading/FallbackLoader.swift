@@ -42,7 +42,7 @@ package final class FallbackLoader: Sendable {
         guard let loader = cache.loader else {
             // A stopped peer must not report a miss, because other peers may have the key and were not asked.
             if cluster.tasks.isStopped {
-                throw EngineError(.shuttingDown, "The peer has stopped.")
+                throw SingleFlight.stopped
             }
             return .found(nil)
         }

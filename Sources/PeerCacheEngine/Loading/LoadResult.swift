@@ -30,12 +30,6 @@ package enum LoadResult: Sendable {
         }
     }
 
-    /// Whether the load threw or timed out. `refused` and `notServing` do not count, because they say nothing about the key's loader.
-    var isLoaderFailure: Bool {
-        guard case .failed = self else { return false }
-        return true
-    }
-
     /// Whether this is a value that is not stored as a fresh entry, because it was discarded or has expired.
     var isUnstoredValue: Bool {
         guard case .value(let found) = self else { return false }

@@ -333,7 +333,8 @@ package final class SingleFlight: WaitQueue {
     }
 
     private func outcome(of result: LoadResult) -> LoadCoalescer.Outcome {
-        if result.isLoaderFailure {
+        // A refusal says nothing about the key's loader, so it starts no backoff.
+        if case .failed = result {
             return .failed
         }
         return result.isUnstoredValue ? .discarded : .succeeded

@@ -1,14 +1,9 @@
-/// Limits the number of concurrent loads in a `getMany` (see ``concurrency(batch:)``). If a busy peer rejects a load, the key is retried
-/// after another load finishes. Keys are identified by their index in the caller's list.
+/// Limits the number of concurrent loads in a `getMany`. If a busy peer rejects a load, the key is retried after another load finishes.
+/// Keys are identified by their index in the caller's list.
 package struct LoadLimiter: Sendable {
     /// The number of keys that one `getMany` loads concurrently at each owner. It is enough to fill a database's connection pool, and small
     /// enough that no load reaches its `loadTimeout` while waiting for a connection.
     package static let maxConcurrency = 64
-
-    /// Returns the concurrency limit. If the loader takes several keys per call (`batch`), all keys of a request may load at once.
-    package static func concurrency(batch: Int) -> Int {
-        batch > 1 ? WireLimits.keysMax : maxConcurrency
-    }
 
     private let keyCount: Int
     private let maxConcurrency: Int
@@ -20,9 +15,10 @@ package struct LoadLimiter: Sendable {
     private var concurrency: Int
     private var runningCount = 0
 
+    /// - Parameter batch: The number of keys per call of the loader. If it takes several, all keys of a request may load at once.
     package init(count: Int, batch: Int = 1) {
         keyCount = count
-        maxConcurrency = Self.concurrency(batch: batch)
+        maxConcurrency = batch > 1 ? WireLimits.keysMax : Self.maxConcurrency
         concurrency = maxConcurrency
     }
 
