@@ -95,12 +95,21 @@ private struct Twins: Sendable {
     let cached: TwinService
     let uncached: TwinDatabase
 
-    /// Without a version, a key whose owner has another codec is loaded locally. A reader that accepts no staleness cannot share a local
-    /// load that began before it, so it waits for a second one (`failures.md, "Compared with no cache"`).
-    private var loadsInTurnMax: Int {
-        let acceptsNoStaleness = options.nearFor == .zero || loader == .derived
-        return cached.canary == .newCodec && acceptsNoStaleness ? 2 : 1
+    /// What a reader does about a running local load. Without a version, a key whose owner has another codec is loaded locally.
+    private enum LocalLoads {
+        case none
+        /// The reader shares the load, which may have begun up to `nearFor` before it (`failures.md, "When a read can be stale"`).
+        case shared
+        /// The reader accepts no staleness, so it waits for a second load (`failures.md, "Compared with no cache"`).
+        case inTurn
     }
+
+    private var localLoads: LocalLoads {
+        guard cached.canary == .newCodec else { return .none }
+        return options.nearFor == .zero || loader == .derived ? .inTurn : .shared
+    }
+
+    private var loadsInTurnMax: Int { localLoads == .inTurn ? 2 : 1 }
 
     // MARK: Traffic
 
@@ -113,7 +122,8 @@ private struct Twins: Sendable {
         } else if random.below(2) == 0 {
             _ = try await random.pick(cached.caches).getMany(keys)
             for key in keys {
-                try await write(key)
+                try await writeAndInvalidate(key)
+                uncached.write(key)
             }
         }
 
@@ -146,12 +156,21 @@ private struct Twins: Sendable {
     func readWhileWriting(_ random: inout SplitMix64) async throws {
         let key = 1
         let reads = (0..<40).map { Read(instance: random.below(cached.caches.count), keys: [key], startsAfter: .milliseconds(20 * $0)) }
-        connect(uncached.connections.map { _ in .init(latency: .milliseconds(300)) }, with: .none)
+        let latency = Duration.milliseconds(300)
+        connect(uncached.connections.map { _ in .init(latency: latency) }, with: .none)
         cached.database.takeQueries()
 
         async let outcomes = send(reads)
-        for _ in reads {
-            try await write(key)
+        try await withThrowingDiscardingTaskGroup { group in
+            for _ in reads {
+                try await writeAndInvalidate(key)
+                group.addTask { @Sendable in
+                    if localLoads == .shared {
+                        try await ClusterClock.sleep(for: latency)
+                    }
+                    uncached.write(key)
+                }
+            }
         }
         _ = try await outcomes
         let peak = cached.database.takeQueries().map(\.concurrency).max() ?? 0
@@ -159,12 +178,11 @@ private struct Twins: Sendable {
         check((1...4 * releaseCount).contains(peak), "a key that is being written had \(peak) queries at once")
     }
 
-    /// The twin sees the write only when the cache must see it too.
-    private func write(_ key: Int) async throws {
+    /// Returns when the near caches must have seen the write. Only then may the twin see it.
+    private func writeAndInvalidate(_ key: Int) async throws {
         cached.database.write(key)
         await cached.sources[0].invalidate(key)
         try await ClusterClock.sleep(for: Self.invalidationWindow)
-        uncached.write(key)
     }
 
     private func connect(_ healthy: [TwinDatabase.Connection], with fault: Fault) {
