@@ -71,9 +71,11 @@ public struct CachePeerConfiguration: Sendable {
     /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
     /// Three quarters are for the store, including overhead. One eighth is for the near cache and for tracking other peers' near-cache
-    /// entries. A near-cache value counts with its encoded size. The last eighth is for connection buffers. Each buffer can grow to
-    /// `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`. If many peers stop reading, the buffers can exceed their eighth. In addition
-    /// to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
+    /// entries. A near-cache value counts with its encoded size. While the store has room, the near cache borrows from it.
+    ///
+    /// The last eighth is for connection buffers. Each buffer can grow to `max(1 MiB, 2 * limits.valueBytesMax, memory / 16)`. If many
+    /// peers stop reading, the buffers can exceed their eighth. In addition to `memory`, the process needs about 30 MiB for code and
+    /// tables, plus room for large values in transit.
     public var memory = ByteCount.megabytes(64)
 
     /// The policy that chooses entries to evict when memory is full. It may differ between peers. Defaults to `.tinyLFU`.

@@ -29,6 +29,7 @@ package final class Engine: Sendable {
     /// The tasks that resolve the misses of this peer's keys. They have their own limit, because they mostly wait for other instances.
     private let lookups: TaskOwner
     package let hotKeys = HotKeys()
+    private let nearLoan: NearLoan
     private let nearRenewer: NearRenewer
     private let nearValidator: NearValidator
     private let nearRenewals: NearRenewalServer
@@ -37,7 +38,7 @@ package final class Engine: Sendable {
     private let lostSlots = LostSlotTracker()
     private let loadsMax: Int
 
-    /// - Parameter memoryBytes: The peer's total memory budget, of which the near cache and the queues get fixed shares.
+    /// - Parameter memoryBytes: The peer's total memory budget, which ``MemoryBudget`` divides.
     package init(
         cluster: Cluster,
         store: ByteStore,
@@ -56,6 +57,7 @@ package final class Engine: Sendable {
 
         let memory = MemoryBudget(totalBytes: memoryBytes)
         let near = NearStore(limits: .init(entriesMax: memory.nearEntriesMax, costMax: memory.nearBytes))
+        nearLoan = NearLoan(budget: memory, store: store, near: near)
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: memory.sharerBytes)
 
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.
@@ -180,6 +182,7 @@ package final class Engine: Sendable {
         _ = store.sweep(now: now, bytesMax: TickLimits.sweptBytes)
         store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
 
+        nearLoan.tick()
         nearValidator.tick()
         nearRenewer.tick()
         removalRetrier.tick()

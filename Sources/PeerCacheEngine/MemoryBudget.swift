@@ -1,7 +1,8 @@
 /// Divides a peer's `memory` setting among its components.
 ///
-/// An eighth is reserved for near caching and another eighth for buffers, and the store gets the rest. The limits of the individual
-/// queues also scale with the total. They are upper bounds, and are not subtracted from the store's share.
+/// An eighth is reserved for near caching and another eighth for buffers, and the store gets the rest. The near cache also borrows from
+/// the store (``NearLoan``). The limits of the individual queues scale with the total. They are upper bounds, and are not subtracted from
+/// the store's share.
 package struct MemoryBudget: Sendable {
     private static let mebibyte = 1 << 20
     private static let nearEntryBytesMin = 128
@@ -34,6 +35,8 @@ package struct MemoryBudget: Sendable {
     var sharerBytes: Int { totalBytes / 64 }
     var nearBytes: Int { nearCachingBytes - sharerBytes }
     var nearEntriesMax: Int { max(Self.nearEntriesMin, nearBytes / Self.nearEntryBytesMin) }
+    /// The most that the near cache borrows. The allocator may keep what it gives back, and the rule for containers has room for no more.
+    var nearLoanBytesMax: Int { totalBytes / 3 }
 
     // MARK: Queues
 

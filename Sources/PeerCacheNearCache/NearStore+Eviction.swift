@@ -1,20 +1,45 @@
-internal import PeerCacheCore
+package import PeerCacheCore
 internal import Synchronization
 
 /// Keeps the near cache within its limits. An insertion reserves capacity before it adds a record, and evicts if there is none.
 extension NearStore {
     /// One entry may take at most `costMax / entryCostDivisor`. This cap keeps one insertion from emptying the store.
     private static let entryCostDivisor = 8
+    /// A resize retires its entries in small batches, because an event loop may have to destroy a whole batch.
+    private static let evictionsPerRetirement = 256
 
     func isWithinEntryLimit(_ charge: Int) -> Bool {
         guard limits.entriesMax > 0 else { return false }
         return charge <= UInt32.max && charge <= limits.costMax / Self.entryCostDivisor
     }
 
-    /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
+    /// The total cost that the entries may have at present.
+    package var currentCostMax: Int { costLimit.load(ordering: .relaxed) }
+
+    /// Changes the limit on the total cost, and evicts the excess. The limit falls only as fast as entries are evicted, so that no
+    /// insertion has to evict the rest.
+    /// - Parameter evictionsMax: If the excess is larger, a later call must continue.
+    package func resize(toCost target: Int, now: MonotonicTime, evictionsMax: Int) {
+        var unlinked = NearRetired()
+        var evictedCount = 0
+        while true {
+            let currentCost = cost.load(ordering: .relaxed)
+            costLimit.store(max(target, currentCost), ordering: .relaxed)
+            guard currentCost > target, evictedCount < evictionsMax else { break }
+            guard evictFromAnyShard(forFrequency: .max, now: now, unlinked: &unlinked) else { break }
+            evictedCount += 1
+            if evictedCount.isMultiple(of: Self.evictionsPerRetirement) {
+                retire(unlinked, mayWait: false)
+                unlinked = NearRetired()
+            }
+        }
+        retire(unlinked, mayWait: false)
+    }
+
+    /// Reserves capacity for one entry under both limits, or reserves nothing.
     func reserve(_ charge: Int) -> Bool {
         guard Self.add(1, to: entries, max: limits.entriesMax) else { return false }
-        if Self.add(charge, to: cost, max: limits.costMax) {
+        if Self.add(charge, to: cost, max: costLimit.load(ordering: .relaxed)) {
             return true
         }
         entries.subtract(1, ordering: .relaxed)

@@ -67,6 +67,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Lets a writer skip the lock of ``retired`` if there is nothing to destroy.
     let isRetiredEmpty = Atomic<Bool>(true)
     let limits: Limits
+    /// The current limit on ``cost``. It starts at `limits.costMax`. The limit on entries is fixed, because the tables never shrink.
+    let costLimit: Atomic<Int>
     /// The number of entries, and their total cost in bytes. Both include the capacity that insertions in progress have reserved.
     let entries = Atomic<Int>(0)
     let cost = Atomic<Int>(0)
@@ -89,6 +91,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         }
         shardBits = bits
         self.limits = limits
+        costLimit = Atomic(limits.costMax)
         base = .allocate(byteCount: NearShard.stride << bits, alignment: NearShard.alignment)
         clearWatermarks = .allocate(capacity: Self.cachesMax)
         for index in 0..<Self.cachesMax {

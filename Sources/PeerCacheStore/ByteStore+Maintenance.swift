@@ -73,6 +73,19 @@ extension ByteStore {
         }
     }
 
+    /// The bytes by which the store can grow before it evicts, including its free pages.
+    package var unusedBytes: Int {
+        let freePageBytes = shared.arena.pointee.pageCounts.free * Arena.pageCharge
+        return max(0, shared.budget.pointee.limit - shared.budget.pointee.usedBytes + freePageBytes)
+    }
+
+    /// Returns free pages to the system until the store occupies `bytes` less than its limit, or has no free page left.
+    /// - Parameter bytesMax: The most to release in this call.
+    package func releaseFreePages(toLeave bytes: Int, bytesMax: Int) {
+        let headroom = shared.budget.pointee.limit - shared.budget.pointee.usedBytes
+        _ = shared.arena.pointee.trim(shared.budget.pointee, for: min(bytes, headroom + bytesMax))
+    }
+
     /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
     package var memory: StoreStatistics {
         var memory = StoreStatistics()

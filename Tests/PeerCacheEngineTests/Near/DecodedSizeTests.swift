@@ -65,11 +65,11 @@ import Testing
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("numbers", key: Int.self, value: [Int].self)
             let numbers = Array(repeating: 1, count: 2000)
-            for key in 0..<500 {
+            for key in 0..<800 {
                 try await cache.set(key, numbers)
             }
             let decodedBytes = peers[0].snapshot().nearEntries * numbers.count * 8
-            let budget = (16 << 20) / 8
+            let budget = peers[0].engine.coherence.near.currentCostMax
             #expect((budget...2 * budget).contains(decodedBytes))
         }
     }
@@ -95,7 +95,7 @@ import Testing
                 try await cache.set(key, Page(text: String(repeating: "x", count: pageBytes)))
             }
             let decodedBytes = peers[0].snapshot().nearEntries * pageBytes
-            let budget = (16 << 20) / 8
+            let budget = peers[0].engine.coherence.near.currentCostMax
             #expect(decodedBytes > 0)
             #expect(decodedBytes <= budget)
         }

@@ -74,7 +74,8 @@ struct FootprintCommand: AsyncParsableCommand {
         return Double(try ResidentMemory.peak()) / Double(1 << 20)
     }
 
-    /// Writes values until the store has evicted half as many as it holds. Written values also enter the near cache.
+    /// Writes values until the store has evicted half as many as it holds. Written values also enter the near cache, which borrows from the
+    /// store at first. The cache is then emptied and filled again, so that the balance shifts both ways.
     private func fill<Value: Sendable>(_ codec: ValueCodec<Value>, _ value: (Int) -> Value) async throws {
         var configuration = CachePeerConfiguration(cluster: "bench")
         configuration.bind = .init(host: "127.0.0.1", port: 0)
@@ -85,12 +86,19 @@ struct FootprintCommand: AsyncParsableCommand {
         let cache = peer.cache("values", key: Int.self, value: Value.self, codec: codec)
         let running = Task { try await peer.run() }
         defer { running.cancel() }
-        var count = 0
-        while Int(peer.snapshot().evictions) * 3 <= count {
-            for key in count..<count + 10_000 {
-                try await cache.set(key, value(key))
+        for _ in 0..<2 {
+            let evictionsBefore = peer.snapshot().evictions
+            var count = 0
+            while Int(peer.snapshot().evictions - evictionsBefore) * 3 <= count {
+                for key in count..<count + 10_000 {
+                    try await cache.set(key, value(key))
+                }
+                count += 10_000
             }
-            count += 10_000
+            try await cache.removeAll()
+            while peer.snapshot().entries > 0 {
+                try await Task.sleep(for: .milliseconds(100))
+            }
         }
     }
 }

@@ -1,0 +1,30 @@
+/// Lends the near cache a part of the memory that the store does not use. The ``Engine`` calls it every 100 ms.
+///
+/// The store keeps its limit, so it never evicts because of the loan. Instead, the loan shrinks as the store grows.
+struct NearLoan: Sendable {
+    /// The loan has ended when the store has only this part of its share left.
+    private static let reserveDivisor = 8
+    /// A decoded value may take this many times its cost. See ``DecodedSize``.
+    private static let bytesPerCost = 2
+    private static let evictionsPerTick = 50_000
+    /// Writers that need a page wait while pages are released.
+    private static let releasedBytesPerTick = 4 << 20
+
+    let budget: MemoryBudget
+    let store: ByteStore
+    let near: NearStore
+
+    func tick() {
+        let spareBytes = max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor)
+        let lentBytes = min(spareBytes, budget.nearLoanBytesMax)
+        let lentCost = lentBytes / Self.bytesPerCost
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
+        near.resize(toCost: budget.nearBytes + lentCost, now: now, evictionsMax: Self.evictionsPerTick)
+
+        // A store that was full keeps its free pages, and they are resident.
+        let borrowedCost = near.usage.cost - budget.nearBytes
+        if borrowedCost > 0 {
+            store.releaseFreePages(toLeave: borrowedCost * Self.bytesPerCost, bytesMax: Self.releasedBytesPerTick)
+        }
+    }
+}

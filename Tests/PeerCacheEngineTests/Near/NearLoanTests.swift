@@ -1,0 +1,89 @@
+import PeerCacheTestTraits
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests that the near cache borrows the store's unused memory, and gives it back.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct NearLoanTests {
+    private static let memory = CachePeerConfiguration.ByteCount.megabytes(16)
+    private static let ownShare = MemoryBudget(totalBytes: memory.bytes).nearBytes
+    private static let value = [UInt8](repeating: 1, count: 8_000)
+    /// These values take 1.3 times the near cache's own share.
+    private static let hotKeys = 0..<300
+
+    private func withPeers(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
+        try await withTestCluster(count, configure: { $0.memory = Self.memory }) { try await body($0) }
+    }
+
+    /// Reads the hot keys until the near cache has adjusted, and returns its cost.
+    @discardableResult
+    private func readHotKeys(on peer: CachePeer) async throws -> Int {
+        let options = CacheOptions(nearFor: .seconds(3_600))
+        let cache = peer.cache("hot", key: Int.self, value: [UInt8].self, options: options) { _ in Self.value }
+        for _ in 0..<2 {
+            for key in Self.hotKeys {
+                _ = try await cache.get(key)
+            }
+            try await ClusterClock.sleep(for: .milliseconds(200))
+        }
+        return peer.engine.coherence.near.usage.cost
+    }
+
+    private func filler(on peer: CachePeer) -> Cache<Int, [UInt8]> {
+        peer.cache("filler", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero))
+    }
+
+    @Test func nearCacheHoldsMoreThanItsShareWhileTheStoreHasRoom() async throws {
+        try await withPeers(1) { cluster in
+            let cost = try await readHotKeys(on: cluster.peers[0])
+            #expect(cost > Self.ownShare)
+            #expect(cluster.peers[0].snapshot().nearEntries == Self.hotKeys.count)
+        }
+    }
+
+    @Test func loanEndsBeforeTheStoreEvictsAndReturnsWhenItIsEmptied() async throws {
+        try await withPeers(1) { cluster in
+            let peer = cluster.peers[0]
+            let filler = filler(on: peer)
+            try await readHotKeys(on: peer)
+            var key = 0
+            while peer.snapshot().evictions == 0 {
+                try await filler.set(key, Self.value)
+                try await ClusterClock.sleep(for: .milliseconds(2))
+                key += 1
+            }
+            #expect(peer.engine.coherence.near.usage.cost <= Self.ownShare)
+
+            try await filler.removeAll()
+            let borrowed = try await readHotKeys(on: peer) - Self.ownShare
+            #expect(borrowed > 0)
+            let store = peer.engine.store.memory
+            #expect(store.limit - store.usedBytes >= 2 * borrowed, "the store has released the pages that it lends")
+        }
+    }
+
+    /// The values of both peers just fit into one store.
+    @Test func suddenHandoffEndsTheLoanAndEvictsNothing() async throws {
+        try await withPeers(2) { cluster in
+            let survivor = cluster.peers[0]
+            let filler = filler(on: survivor)
+            let fillerCount = 1_000
+            for key in 0..<fillerCount {
+                try await filler.set(key, Self.value)
+            }
+            let costBefore = try await readHotKeys(on: survivor)
+            #expect(costBefore > Self.ownShare)
+
+            try await cluster.stop(cluster.peers[1])
+            try await ClusterClock.sleep(for: .milliseconds(200))
+            #expect(survivor.snapshot().evictions == 0)
+            #expect(survivor.snapshot().caches["filler"]?.entries == fillerCount)
+            #expect(survivor.engine.coherence.near.currentCostMax < Self.ownShare * 11 / 10)
+            #expect(survivor.engine.coherence.near.usage.cost < Self.ownShare * 11 / 10)
+        }
+    }
+}
