@@ -1,6 +1,8 @@
 import PeerCacheCore
+import PeerCacheTestRuntime
 import PeerCacheTestTraits
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
@@ -43,6 +45,17 @@ import Testing
                 try await service.readAll(Array(repeating: key, count: 400), on: 1..<2)
                 #expect(service.database.takeQueries().count <= 4)
             }
+        }
+    }
+
+    /// The reader has the leases of its own keys at once, and those of the other owners a round trip later.
+    @Test func coldGetManyMakesOneQueryOnASlowNetwork() async throws {
+        let runtime = try #require(CurrentRuntime.simulated as? TestRuntime)
+        try await withService(loader: .batch) { _, service in
+            runtime.setNetworkLatency(.milliseconds(2))
+            let keys = (0..<3).flatMap { service.keys(ownedBy: $0, count: 2) }
+            _ = try await service.caches[1].getMany(keys)
+            #expect(service.database.takeQueries().map(\.keys.count) == [keys.count])
         }
     }
 
@@ -177,6 +190,22 @@ import Testing
                 try await ClusterClock.sleep(for: Self.headStart)
             }
             #expect(try await service.caches[1].get(key)?.version == 1)
+        }
+    }
+
+    /// Each read comes after the key's backoff has ended, so only the owner's record of failures can hand the load to the reader.
+    @Test func brokenOwnerDoesNotKeepARareReaderOnAnExpiredValue() async throws {
+        try await withService(options: .init(ttl: .seconds(2), staleFor: .seconds(600), softTimeout: .zero)) { _, service in
+            let key = service.keys(ownedBy: 0, count: 1)[0]
+            _ = try await service.caches[0].get(key)
+            service.database.write(key)
+            service.database.connections[0] = Self.broken
+            for _ in 0..<2 {
+                try await ClusterClock.sleep(for: .seconds(10))
+                _ = try await service.caches[1].get(key)
+            }
+            try await ClusterClock.sleep(for: Self.headStart)
+            #expect(try await service.caches[1].getIfPresent(key)?.version == 1)
         }
     }
 
