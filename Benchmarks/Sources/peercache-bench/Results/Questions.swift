@@ -44,8 +44,8 @@ struct Question {
 
 extension Question {
     static let all = [
-        service, largeService, local, owned, remote, many, writes, codecs, features, redisPort, store, footprint, hitRatio, changes,
-        handoff, failures, size,
+        service, pairService, largeService, local, owned, remote, many, writes, codecs, features, redisPort, store, footprint, hitRatio,
+        changes, handoff, failures, size,
     ]
 
     private static let redis = ["redis"]
@@ -71,11 +71,17 @@ extension Question {
         ]
     )
 
+    private static let pairService = Question(
+        title: "What about two instances with default settings?",
+        method: "The same shop runs as two instances with the default 64 MiB each. Redis and its local caches share the same total.",
+        rows: shopRows("Two instances", "service.full", in: "pair")
+    )
+
     private static let largeService = Question(
         title: "What if the data does not fit in the near cache?",
         method: """
-            The same shop has less memory, so that the near cache and the local cache each hold a fifth of the products. The peers' \
-            stores and the Redis server still hold all of them.
+            The same shop has less memory, so that the near cache's own share holds a fifth of the products. It borrows more from the \
+            store. Redis gets the same total memory but keeps one copy instead of two, so its local caches still hold all products.
             """,
         chart: "large",
         rows: shopRows("Large data", "service.large.full", in: "large")

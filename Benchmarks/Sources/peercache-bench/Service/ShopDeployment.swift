@@ -41,6 +41,7 @@ final class ShopDeployment {
         let report: Report
     }
 
+    let system: ShopSystem
     let ports = Ports()
     private let databaseFile: URL
     private let arguments: [String]
@@ -49,9 +50,14 @@ final class ShopDeployment {
     private var reports: [Report] = []
 
     init(_ system: ShopSystem, instances count: Int, products: Int, memoryMegabytes: Int) throws {
+        self.system = system
         redis = system.usesRedis ? try ServerProcess.redis() : nil
         databaseFile = try ShopDatabase.createFile(products: products)
-        arguments = ["shop-instance", "--system", system.rawValue, "--database-path", databaseFile.path, "--memory", "\(memoryMegabytes)"]
+        let localProducts = try ShopSettings.localProducts(memoryMegabytes: memoryMegabytes, products: products, instances: count)
+        arguments = [
+            "shop-instance", "--system", system.rawValue, "--database-path", databaseFile.path,
+            "--memory", "\(memoryMegabytes)", "--local-products", "\(localProducts)",
+        ]
         for _ in 0..<count {
             instances.append(try startInstance())
         }
@@ -69,16 +75,16 @@ final class ShopDeployment {
         redis?.stop()
     }
 
-    var usage: Usage {
-        get throws {
-            var total = Usage(cpuNanoseconds: try Clock.processNanoseconds(of: redis.map { [$0.processIdentifier] } ?? []))
-            for usage in reports.map({ $0.latest.withLock { $0.usage } }) {
-                total.queries += usage.queries
-                total.staleReads += usage.staleReads
-                total.cpuNanoseconds += usage.cpuNanoseconds
-            }
-            return total
+    /// Waits for the instances' next report, so that the usage includes all requests.
+    func settledUsage() throws -> Usage {
+        Thread.sleep(forTimeInterval: 0.15)
+        var total = Usage(cpuNanoseconds: try Clock.processNanoseconds(of: redis.map { [$0.processIdentifier] } ?? []))
+        for usage in reports.map({ $0.latest.withLock { $0.usage } }) {
+            total.queries += usage.queries
+            total.staleReads += usage.staleReads
+            total.cpuNanoseconds += usage.cpuNanoseconds
         }
+        return total
     }
 
     /// The resident memory of the running instances and the Redis server together.

@@ -16,7 +16,8 @@ struct ShopInstanceCommand: AsyncParsableCommand {
 
     @Option var system: ShopSystem
     @Option(help: "The file with the products' versions.") var databasePath: String
-    @Option(help: "The peer's memory in MiB. It also determines the capacity of the local cache in front of Redis.") var memory: Int
+    @Option(help: "The peer's memory in MiB.") var memory: Int
+    @Option(help: "The capacity of the local cache in front of Redis.") var localProducts: Int
     @Option(help: "The port of the Redis server.") var redis = 0
     @Option var seed: [String] = []
 
@@ -69,8 +70,7 @@ struct ShopInstanceCommand: AsyncParsableCommand {
             let peer = try ShopSettings.makePeer(seeds: seed, memoryMegabytes: memory)
             return (EmbeddedShopCache(peer, database), peer)
         case .redisLocal:
-            let capacity = Int(try ShopSettings.nearProductsPerMegabyte() * Double(memory))
-            return (try await TwoLevelShopCache(port: redis, database: database, capacity: capacity), nil)
+            return (try await TwoLevelShopCache(port: redis, database: database, capacity: localProducts), nil)
         case .redis:
             return (RedisShopCache(redis: try await RedisClient(port: redis), database: database), nil)
         case .dictionary:

@@ -29,10 +29,25 @@ enum ShopSettings {
     /// The near cache's charge for an entry besides the encoded value, namely `NearStore.overheadBytes` and a key.
     private static let nearOverheadBytes = 96 + 8
 
-    /// Returns how many products the near cache holds for each MiB of a peer's memory.
+    /// The resident memory that a decoded product adds to an instance of `redis-local`, compared with one of `redis`.
+    private static let decodedProductBytes = 2_000
+
+    private static func productBytes() throws -> Int {
+        try ValueCodec<ShopProduct>.json.encode(ShopProduct(id: 1000)).readableBytes
+    }
+
+    /// Returns how many products the near cache's own share holds for each MiB of a peer's memory.
     static func nearProductsPerMegabyte() throws -> Double {
-        let encoded = try ValueCodec<ShopProduct>.json.encode(ShopProduct(id: 1000))
-        return Double(nearBytesPerMegabyte) / Double(encoded.readableBytes + nearOverheadBytes)
+        Double(nearBytesPerMegabyte) / Double(try productBytes() + nearOverheadBytes)
+    }
+
+    /// Returns how many products the local cache in front of Redis holds. The server and the local caches together get as much memory as
+    /// the peers do. The server is charged only for the encoded products.
+    static func localProducts(memoryMegabytes: Int, products: Int, instances: Int) throws -> Int {
+        let totalBytes = instances * (memoryMegabytes << 20)
+        let serverBytes = try products * productBytes()
+        let capacity = (totalBytes - serverBytes) / instances / decodedProductBytes
+        return max(1, min(capacity, products))
     }
 
     static func makePeer(seeds: [String], memoryMegabytes: Int) throws -> CachePeer {
