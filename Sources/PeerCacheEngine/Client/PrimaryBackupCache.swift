@@ -88,7 +88,7 @@ package final class PrimaryBackupCache: Consistency {
     }
 
     private func readAsOwner(_ key: HashedKey, intent: ReadIntent) async throws -> KeyRouter.Attempt<ReadOutcome?> {
-        switch keyOwner.read(key.hash, cluster.routing, intent: intent, lookUp: { keyOwner.storedValue(key) }) {
+        switch keyOwner.read(key.hash, cluster.routing, callerCanLoad: intent.callerCanLoad, lookUp: { keyOwner.storedValue(key) }) {
         case .found(let found):
             return .done(.found(found))
         case .absent:

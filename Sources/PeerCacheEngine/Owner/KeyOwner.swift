@@ -52,10 +52,9 @@ package final class KeyOwner: Sendable {
     }
 
     /// Reads a key from the local store, if this peer serves the key's slot.
-    /// - Parameters:
-    ///   - intent: Decides only whether a miss needs a load. Its stamps are not compared with the stored value.
-    ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
-    package func read<Value>(_ hash: UInt64, _ routing: Routing, intent: ReadIntent = .get, lookUp: () -> Value?) -> LocalRead<Value> {
+    /// - Parameter lookUp: Reads the value from the local store, in the form that the caller needs.
+    @inline(__always)  // Otherwise, every remote hit copies its request into the closure. Measured with the `rpc` benchmark.
+    package func read<Value>(_ hash: UInt64, _ routing: Routing, callerCanLoad: Bool = false, lookUp: () -> Value?) -> LocalRead<Value> {
         guard !replicator.resumption.withholdsValues(of: cache) else { return .refused }
         let admission = replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
         guard admission == .admitted else {
@@ -65,7 +64,7 @@ package final class KeyOwner: Sendable {
             recordRead(hash)
             return .found(value)
         }
-        if intent.callerCanLoad || cache.hasDataSource {
+        if callerCanLoad || cache.hasDataSource {
             return .needsLoad
         }
         // Check again, because the slot may have been handed off and released during the lookup. The miss would then be false.

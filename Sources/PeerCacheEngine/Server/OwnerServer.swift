@@ -37,10 +37,7 @@ final class OwnerServer: Sendable {
     }
 
     func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, usesNear: Bool) {
-        let reply = request.reply
-        let routing = cluster.routing
-        let intent = ReadIntent(request, loadedBy: loader)
-        let outcome = keyOwner.read(request.hash, routing, intent: intent) { () -> Void? in
+        let outcome = keyOwner.read(request.hash, cluster.routing, callerCanLoad: loader != .owner) { () -> Void? in
             let hasResponded = responder.respondWithStoredValue(to: request, usesNear: usesNear, refreshes: true, else: .noLoader)
             return hasResponded ? () : nil
         }
@@ -48,15 +45,15 @@ final class OwnerServer: Sendable {
         case .refused:
             serveHit(request) { [replicator, hash = request.hash] in replicator.servesHitsAsPreviousOwner(hash) }
         case .takingOver:
-            serveFromTakeoverSource(request.key, reply)
+            serveFromTakeoverSource(request.key, request.reply)
         case .found:
             statistics.counters.add(.served)
         case .absent:
             statistics.counters.add(.served)
-            reply.send(.noLoader(miss: statistics.missReason(request.key)))
+            request.reply.send(.noLoader(miss: statistics.missReason(request.key)))
         case .needsLoad:
             statistics.counters.add(.served)
-            serveLoad(request, loadedBy: loader, intent: intent, usesNear: usesNear)
+            serveLoad(request, loadedBy: loader, usesNear: usesNear)
         }
     }
 
@@ -87,7 +84,8 @@ final class OwnerServer: Sendable {
     }
 
     /// Joins the load of a key that is not stored, and responds with its result.
-    private func serveLoad(_ request: CacheRequest, loadedBy loader: Request.Loader, intent: ReadIntent, usesNear: Bool) {
+    private func serveLoad(_ request: CacheRequest, loadedBy loader: Request.Loader, usesNear: Bool) {
+        let intent = ReadIntent(request, loadedBy: loader)
         let reply = request.reply
         let key = request.key
         let miss = statistics.missReason(key)

@@ -121,11 +121,7 @@ package final class RemoteCallers: Sendable {
         let isUntypedAccessToVersions = isForOwner && message.fingerprint == 0 && cache.descriptor.types.isVersioned
         let hasUsableTypes = cache.descriptor.acceptsFingerprint(types: message.fingerprint) || message.isRemoval
         guard hasUsableTypes, !isUntypedAccessToVersions else {
-            warn(of: message, "Another peer uses different types for a cache, so its reads bypass the cache or fail; set a `version`")
-            if case .replicate(let stamp) = message.request, cache.sourceLoader.mayDropValues {
-                cache.replicaServer.removeOutdatedValue(of: message, upTo: stamp)
-            }
-            message.reply.reject(.incompatible)
+            rejectOtherTypes(message, for: cache)
             return nil
         }
         guard !isForOwner || cluster.lifecycle.hasJoined else {
@@ -133,6 +129,14 @@ package final class RemoteCallers: Sendable {
             return nil
         }
         return CacheRequest(message, cache: cache, callers: self)
+    }
+
+    private func rejectOtherTypes(_ message: IncomingMessage, for cache: UntypedCache) {
+        warn(of: message, "Another peer uses different types for a cache, so its reads bypass the cache or fail; set a `version`")
+        if case .replicate(let stamp) = message.request, cache.sourceLoader.mayDropValues {
+            cache.replicaServer.removeOutdatedValue(of: message, upTo: stamp)
+        }
+        message.reply.reject(.incompatible)
     }
 
     /// Releases the loads and leases of a request that its caller has cancelled.
