@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// Hosts the caches that are registered only on other peers. To host a cache means to store and serve a share of its keys, without a
 /// loader. This peer learns about such caches from announcements. Every peer announces its caches on each new connection. It also
-/// announces a newly registered cache before using it. A strict cache is hosted only if it has versions.
+/// announces a newly registered cache before using it. A strict cache is hosted only if it is linked to another.
 struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
@@ -42,11 +42,11 @@ struct CacheHosting: Plugin {
         }
     }
 
-    /// Tells all peers about the strict versions of a cache before this peer votes on them, so that a writer hears of every version from
-    /// the voters of its own write (`protocol.md, "Versions"`).
-    private func announceStrictVersions(of cache: UntypedCache) {
-        for version in caches.versions(of: cache.baseName) where version.descriptor.isStrict && isAnnouncedHere(version) {
-            Self.announce(version)
+    /// Tells all peers about the strict ones among a cache and its linked caches before this peer votes on them, so that a writer hears of
+    /// every version from the voters of its own write (`protocol.md, "Versions"`).
+    private func announceStrictCaches(around cache: UntypedCache) {
+        for linked in [cache] + links.caches(linkedTo: cache.descriptor) where linked.descriptor.isStrict && isAnnouncedHere(linked) {
+            Self.announce(linked)
         }
     }
 
@@ -79,7 +79,8 @@ struct CacheHosting: Plugin {
         }
         options.replaces = replacedName(in: cache, named: name)
         guard (try? options.validate(cache: name)) != nil, options.quorumSizes == cache.quorumSizes else { return nil }
-        guard cache.quorumSizes == nil || cache.hasVersions else { return nil }
+        let isRenamed = options.replaces != nil || !links.names(linkedTo: CacheName.base(of: name)).isEmpty
+        guard cache.quorumSizes == nil || cache.hasVersions || isRenamed else { return nil }
         if let known = caches[name]?.descriptor.types {
             // If this peer only hosts the cache and the announced types or options are different, assume that a deploy is changing them,
             // and register the cache again. A relayed announcement may be outdated, so it can only supply options that are still unknown.
@@ -144,7 +145,7 @@ struct CacheHosting: Plugin {
             guard let hosted = host(cache) else { return false }
             // Peers that disagree on a cache's options would otherwise answer each other's announcements for ever.
             if wasUnknown {
-                announceStrictVersions(of: hosted)
+                announceStrictCaches(around: hosted)
             }
             return true
         }

@@ -157,6 +157,28 @@ import Testing
         }
     }
 
+    /// The new release registers its cache only after it has ignored the announcements of the old name.
+    @Test func invalidationsReachBothNamesOfARenamedCache() async throws {
+        try await withPeers(4) { cluster in
+            let old = cluster.peers.prefix(3).map { products(on: $0, release: 0) }[0]
+            try await cluster.settle()
+            var options = CacheOptions.strict
+            options.replaces = "products"
+            let new = catalog.products(on: cluster.peers[3], release: 2, name: "items", options: options)
+            try await ClusterClock.sleep(for: .seconds(3))
+            for release in [old, new] {
+                try await old.expectCurrentValues()
+                try await new.expectCurrentValues()
+                catalog.raisePrice()
+                for key in Catalog.keys {
+                    try await release.cache.invalidateConfirmed(key)
+                }
+            }
+            try await old.expectCurrentValues()
+            try await new.expectCurrentValues()
+        }
+    }
+
     @Test func releaseCanMakeAFastCacheStrict() async throws {
         try await withPeers(3) { cluster in
             let old = catalog.products(on: cluster.peers[0], release: 1)
