@@ -35,8 +35,9 @@ package struct MemoryBudget: Sendable {
     var sharerBytes: Int { totalBytes / 64 }
     var nearBytes: Int { nearCachingBytes - sharerBytes }
     var nearEntriesMax: Int { max(Self.nearEntriesMin, nearBytes / Self.nearEntryBytesMin) }
-    /// The most that the near cache borrows. The allocator may keep what it gives back, and the rule for containers has room for no more.
-    var nearLoanBytesMax: Int { totalBytes / 3 }
+    /// The most that the near cache borrows. The allocator may keep what it gives back, so a larger loan could exceed the rule for
+    /// containers. The `footprint` benchmark checks that.
+    var nearLoanBytesMax: Int { totalBytes / 6 }
 
     // MARK: Queues
 
