@@ -82,7 +82,9 @@ extension ConditionTracker.Observation {
     static func differingFields(in caches: [String], address: @autoclosure () -> String) -> Self? {
         guard !caches.isEmpty else { return nil }
         let reason = "another release has different fields in the values of \(caches.joined(separator: ", "))"
-        return Self(condition: Condition(.differingFields, addresses: [address()], reason: reason), persistence: .zero)
+        let condition = Condition(.differingFields, addresses: [address()], reason: reason)
+        // The caches are found one by one, so the first warning may not name all of them.
+        return Self(condition: condition, persistence: .zero, repeatsWarning: true)
     }
 
     static func tierOutage(address: String) -> Self {

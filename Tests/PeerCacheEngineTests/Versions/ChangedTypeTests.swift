@@ -153,20 +153,20 @@ import Testing
 
     // Local types have the same name in all functions, so these two stand for one type in two releases.
 
-    private func readOldStop(on peer: CachePeer, options: CacheOptions) async throws {
+    private func readOldStop(on peer: CachePeer, name: String = "stops", options: CacheOptions) async throws {
         struct Stop: Codable {
             var name = "stop"
         }
-        _ = try await peer.cache("stops", key: Int.self, value: [Stop].self, options: options) { _ in [Stop()] }.get(1)
+        _ = try await peer.cache(name, key: Int.self, value: [Stop].self, options: options) { _ in [Stop()] }.get(1)
     }
 
     /// Returns a function that empties the cache.
-    private func readNewStop(on peer: CachePeer, options: CacheOptions) async throws -> () async -> Void {
+    private func readNewStop(on peer: CachePeer, name: String = "stops", options: CacheOptions) async throws -> () async -> Void {
         struct Stop: Codable {
             var name = "stop"
             var platform: Int?
         }
-        let stops = peer.cache("stops", key: Int.self, value: [Stop].self, options: options) { _ in [Stop(platform: 4)] }
+        let stops = peer.cache(name, key: Int.self, value: [Stop].self, options: options) { _ in [Stop(platform: 4)] }
         _ = try await stops.get(1)
         return { await stops.invalidateAll() }
     }
@@ -194,6 +194,18 @@ import Testing
 
             await invalidateAll()
             try await PeerCacheTestSupport.eventually("the finding has cleared") { await finding() == nil }
+        }
+    }
+
+    @Test func cacheThatIsFoundAfterTheFirstWarningIsLoggedToo() async throws {
+        let log = RecordedLog()
+        try await withTestCluster(2, configure: { $0.logger = log.logger }) { cluster in
+            for name in ["stops", "stations"] {
+                try await readOldStop(on: cluster.peers[0], name: name, options: CacheOptions(nearFor: .zero))
+                _ = try await readNewStop(on: cluster.peers[1], name: name, options: CacheOptions(nearFor: .zero))
+                try await ClusterClock.sleep(for: .seconds(31))
+                #expect(log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains(name) })
+            }
         }
     }
 
