@@ -54,6 +54,23 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         return try body(&value.pointee)
     }
 
+    /// Like ``withLock(_:)``, but keeps trying for several microseconds before it sleeps. Use it if other threads often hold the lock for
+    /// about a microsecond, which is longer than the mutex itself spins.
+    @inlinable
+    package borrowing func withLockAfterSpinning<Result>(_ body: (inout Value) -> Result) -> Result {
+        let attemptsMax = 1000
+        var attempts = 1
+        while pthread_mutex_trylock(mutex) != 0 {
+            if attempts == attemptsMax {
+                pthread_mutex_lock(mutex)
+                break
+            }
+            attempts += 1
+        }
+        defer { pthread_mutex_unlock(mutex) }
+        return body(&value.pointee)
+    }
+
     /// Like ``withLock(_:)``, but returns `nil` immediately if another thread holds the lock.
     @inlinable
     package borrowing func withLockIfAvailable<Result>(_ body: (inout Value) -> Result) -> Result? {

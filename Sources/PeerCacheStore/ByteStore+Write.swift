@@ -144,7 +144,7 @@ extension ByteStore {
         var rounds = 0
         while true {
             let strategy = roomStrategy(inRound: rounds)
-            let step = ownShard.pointee.withLock { shard in
+            let step = ownShard.pointee.withLockAfterSpinning { shard in
                 shard.write(request, stamp: stamp, &pending, strategy: strategy, makeStamp: makeStamp)
             }
             rounds += 1
