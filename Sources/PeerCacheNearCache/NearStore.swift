@@ -270,7 +270,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     /// Turns all entries of these slots into misses, in O(slots). Responses that are still in flight for these slots will not be stored.
     /// The next sweep suspends the entries.
-    package func markPossiblyStale(_ slots: some Sequence<Slot>) {
+    package func markPossiblyStale(_ slots: [Slot]) {
         for slot in slots {
             slotEpochs[slot.index].wrappingAdd(1, ordering: .releasing)
         }

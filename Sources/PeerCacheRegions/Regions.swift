@@ -127,7 +127,7 @@ package final class Regions: Plugin, WriteObserver {
             }
             // A peer that has just joined was alone before, so it does not know the previous owners. Treat all of its slots as moved.
             if before.members.count <= 1, routing.placement.members.count > 1 {
-                for slot in Slot.all where routing.placement.owner(of: slot) == cluster.me {
+                for slot in routing.placement.slots(ownedBy: cluster.me) {
                     recent.moved(slot, from: cluster.me)
                 }
             }

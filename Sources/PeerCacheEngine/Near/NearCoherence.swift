@@ -125,7 +125,7 @@ package final class NearCoherence: Sendable {
 
     /// Invalidates near-cache entries after a slot was repaired, because its keys may have changed without individual invalidations.
     func repaired(_ slot: Slot) {
-        near.markPossiblyStale(CollectionOfOne(slot))
+        near.markPossiblyStale([slot])
         // Repairs come in bursts after a partition, so the directory is searched only once for all repairs of a tick.
         if table.routing.placement.owner(of: slot) == table.routing.me {
             repairedSlots.withLock { $0.insert(slot) }
@@ -280,8 +280,7 @@ package final class NearCoherence: Sendable {
 
     /// Invalidates all local near-cache entries for the slots of an owner, because they may be stale.
     private func invalidateEntries(from owner: PeerID) {
-        let placement = table.routing.placement
-        near.markPossiblyStale(Slot.all.filter { placement.owner(of: $0) == owner })
+        near.markPossiblyStale(table.routing.placement.slots(ownedBy: owner))
     }
 
     // MARK: Connections and members

@@ -100,7 +100,7 @@ package final class PlacementUpdater: Sendable {
         let new = routing.placement
         var moved: [Slot] = []
         if change.reassignsSlots {
-            moved = Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) }
+            moved = new.slots(movedSince: old)
             replicator.recordFailedOwners(of: old, in: routing)
         }
 

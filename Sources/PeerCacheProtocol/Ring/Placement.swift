@@ -97,6 +97,16 @@ extension Placement {
         isEmpty ? nil : members[Int(table[slot.index * ranks])].id
     }
 
+    /// Returns the slots that a peer owns, in ascending order. This is O(slots).
+    package func slots(ownedBy peer: PeerID) -> [Slot] {
+        Slot.all.filter { owner(of: $0) == peer }
+    }
+
+    /// Returns the slots that had another owner in an earlier placement, in ascending order. This is O(slots).
+    package func slots(movedSince old: Placement) -> [Slot] {
+        Slot.all.filter { owner(of: $0) != old.owner(of: $0) }
+    }
+
     /// Returns a new array of up to `copies` distinct peers of the slot, starting with the owner.
     package func peers(of slot: Slot, copies: Int) -> [PeerID] {
         peerIndices(of: slot, copies: copies).map { members[Int($0)].id }

@@ -170,6 +170,18 @@ import PeerCacheTestTraits
         #expect(placement.peers(of: slot, copies: 9).count == 3)
     }
 
+    @Test func slotsOfADepartedOwnerHaveMoved() throws {
+        var random = SeededRandom(seed: 19)
+        let members = PlacementMember.random(2, from: &random)
+        let pair = try Placement.build(members: members, digest: 1, ranks: 2)
+        let survivor = Placement.single(members[0], digest: 2)
+        let departedSlots = pair.slots(ownedBy: members[1].id)
+        #expect(!departedSlots.isEmpty)
+        #expect(survivor.slots(movedSince: pair) == departedSlots)
+        #expect(survivor.slots(ownedBy: members[0].id) == Slot.all)
+        #expect(survivor.slots(movedSince: .empty) == Slot.all)
+    }
+
     @Test func emptyPlacementHasNoOwners() throws {
         for placement in [Placement.empty, try Placement.build(members: [], digest: 0, ranks: 2)] {
             #expect(placement.isEmpty)
