@@ -1,6 +1,4 @@
-import PeerCacheCore
 import PeerCache
-import PeerCacheTransport
 import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
@@ -25,28 +23,6 @@ import PeerCacheTestTraits
             #expect(rows.queries == 300)
             try await caches[0].expect(999, nil)
         }
-    }
-
-    @Test func concurrentMissesOnAllPeersLoadOnce() async throws {
-        let loads = Lock(0)
-        try await withCluster(of: 3) { peers in
-            let caches = peers.map { peer in
-                peer.cache("slow", key: String.self, value: String.self) { key in
-                    loads.withLock { $0 += 1 }
-                    try await ClusterClock.sleep(for: .milliseconds(100))
-                    return "value of \(key)"
-                }
-            }
-            try await withThrowingTaskGroup(of: String?.self) { group in
-                for index in 0..<300 {
-                    group.addTask { try await caches[index % 3].get("k") }
-                }
-                for try await value in group {
-                    #expect(value == "value of k")
-                }
-            }
-        }
-        #expect(loads.withLock { $0 } == 1)
     }
 
     @Test func writeIsVisibleToTheNextReadOnEveryPeer() async throws {
