@@ -6,9 +6,20 @@ enum Headlines {
     private static let begin = "<!-- Benchmarks/run writes what follows -->\n"
     private static let end = "<!-- to here -->"
 
+    private static let rival = [ShopSystem.redisLocal.title]
+    private static let rows = [
+        Question.Row("Requests per second", "service.full.throughput", against: rival),
+        Question.Row("Requests per second with two instances", "service.full.throughput", in: "pair", against: rival),
+        Question.Row("Requests per second with large data", "service.large.full.throughput", in: "large", against: rival),
+        Question.Row("Requests per second during a deploy", "service.deploy.throughput", against: rival),
+        Question.Row("Duration of a deploy", "service.deploy.duration", against: rival),
+        Question.Row("Stale reads in the worst round", "service.full.stale", against: rival, showing: .maximum),
+        Question.Row("Stale reads in the worst deploy", "service.deploy.stale", against: rival, showing: .maximum),
+    ]
+
     /// Replaces the text between the two marker comments of a page. Does nothing if the service has not been measured.
     static func write(_ results: ResultsPage, into path: String) throws {
-        guard let throughput = results.answers(to: .service).first else { return }
+        guard let throughput = results.answers(to: Question.service.rows).first else { return }
         let url = URL(filePath: path)
         let page = try String(contentsOf: url, encoding: .utf8)
         guard let start = page.range(of: begin), let stop = page.range(of: end, range: start.upperBound..<page.endIndex) else {
@@ -16,7 +27,10 @@ enum Headlines {
         }
         let others = throughput.others.map { ", \($0.peer ?? "") \(Report.text($0.peerValue ?? 0))" }
         let summary = "Requests per second: PeerCache \(Report.text(throughput.own.value))" + others.joined()
-        let text = "\n![\(summary)](Benchmarks/Charts/service.svg)\n\n" + results.origin(of: ["service"]) + "\n"
+        let chart = "![\(summary)](Benchmarks/Charts/service.svg)\n"
+        let table = ResultsPage.table(of: results.answers(to: rows))
+        let origin = results.origin(of: Set(rows.map(\.comparison)))
+        let text = "\n\(chart)\n\(table)\n\(origin)\n"
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
     }
 }

@@ -209,7 +209,7 @@ extension Question {
     private static let footprint = Question(
         title: "How much memory does a full peer take?",
         method: """
-            The peer has `memory = .megabytes(256)`, and both its store and its near cache are full. The limit is the manual's rule for \
+            The peer has `memory = .megabytes(256)`, and is filled, emptied and filled again. The limit is the manual's rule for \
             containers, without the share for connection buffers.
             """,
         rows: [

@@ -43,7 +43,7 @@ struct ResultsCommand: ParsableCommand {
         }
         print(new.map(\.markdown).joined(separator: "\n"))
         for question in Question.all {
-            let found = page.answers(to: question).map(\.row.label)
+            let found = page.answers(to: question.rows).map(\.row.label)
             for row in question.rows where !found.contains(row.label) {
                 Report.progress("No result for \(row.metric) in \(row.comparison)")
             }

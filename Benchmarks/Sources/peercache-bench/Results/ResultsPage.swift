@@ -10,8 +10,8 @@ struct ResultsPage {
     let results: [ComparisonResult]
 
     /// Returns the rows that have been measured. A system that was not installed is left out.
-    func answers(to question: Question) -> [Answer] {
-        question.rows.compactMap { row in
+    func answers(to rows: [Question.Row]) -> [Answer] {
+        rows.compactMap { row in
             var records = results.first { $0.heading.comparison == row.comparison }?.records.filter { $0.metric == row.metric } ?? []
             if row.statistic == .maximum {
                 records = records.map(\.maximum)
@@ -58,10 +58,15 @@ struct ResultsPage {
     }
 
     private func section(_ question: Question) -> String {
-        let answers = answers(to: question)
+        let answers = answers(to: question.rows)
         if answers.isEmpty {
             return ""
         }
+        let image = question.chart.map { "![Bar charts of the main rows of the table below](Charts/\($0).svg)\n\n" } ?? ""
+        return "\n## \(question.title)\n\n\(question.method)\n\n" + image + Self.table(of: answers)
+    }
+
+    static func table(of answers: [Answer]) -> String {
         var rows = [["measurement", "PeerCache", "compared with", "its result", "ratio"]]
         for answer in answers {
             let own = [answer.row.label, Self.quantity(answer.own.value, answer.own.unit)]
@@ -74,14 +79,13 @@ struct ResultsPage {
                 rows.append((index == 0 ? own : ["", ""]) + [other.peer ?? "", Self.quantity(other.peerValue ?? 0, other.unit), ratio])
             }
         }
-        let image = question.chart.map { "![Bar charts of the main rows of the table below](Charts/\($0).svg)\n\n" } ?? ""
-        return "\n## \(question.title)\n\n\(question.method)\n\n" + image + Report.markdown(rows)
+        return Report.markdown(rows)
     }
 
     /// The SVG text of each chart, with the name of its file.
     var charts: [(name: String, svg: String)] {
         Question.all.compactMap { question in
-            let panels = answers(to: question).filter(\.row.isCharted).map { answer in
+            let panels = answers(to: question.rows).filter(\.row.isCharted).map { answer in
                 let unit = answer.own.unit
                 let bars = [("PeerCache", answer.own.value)] + answer.others.map { ($0.peer ?? "", $0.peerValue ?? 0) }
                 return BarChart.Panel(
