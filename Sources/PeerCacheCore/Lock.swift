@@ -54,18 +54,12 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         return try body(&value.pointee)
     }
 
-    /// Like ``withLock(_:)``, but keeps trying for several microseconds before it sleeps. Use it if other threads often hold the lock for
-    /// about a microsecond, which is longer than the mutex itself spins.
+    /// Like ``withLock(_:)``, but keeps trying for some microseconds before it sleeps. Use it if other threads often hold the lock for
+    /// about a microsecond. The mutex itself gives up sooner.
     @inlinable
     package borrowing func withLockAfterSpinning<Result>(_ body: (inout Value) -> Result) -> Result {
-        let attemptsMax = 1000
-        var attempts = 1
-        while pthread_mutex_trylock(mutex) != 0 {
-            if attempts == attemptsMax {
-                pthread_mutex_lock(mutex)
-                break
-            }
-            attempts += 1
+        if pthread_mutex_trylock(mutex) != 0 {
+            spinAndLock(mutex)
         }
         defer { pthread_mutex_unlock(mutex) }
         return body(&value.pointee)
@@ -78,4 +72,17 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         defer { pthread_mutex_unlock(mutex) }
         return body(&value.pointee)
     }
+}
+
+/// Each attempt takes the mutex's cache line away from the holder, so the pauses between the attempts grow.
+@usableFromInline
+func spinAndLock(_ mutex: UnsafeMutablePointer<pthread_mutex_t>) {
+    let attemptsMax = 24
+    for attempt in 1...attemptsMax {
+        pauseSpinning(count: attempt)
+        if pthread_mutex_trylock(mutex) == 0 {
+            return
+        }
+    }
+    pthread_mutex_lock(mutex)
 }

@@ -3,7 +3,7 @@ import PeerCacheCore
 import PeerCacheTestTraits
 import Testing
 
-@Suite(.parallel) struct LockTests {
+@Suite(.realTime) struct LockTests {
     /// Each thread holds the lock for longer than the others spin, so they go to sleep.
     @Test func spinningCallerWaitsForASlowHolder() {
         let threads = 4

@@ -20,4 +20,13 @@ static inline void peercache_prefetch(const void *address) {
     __builtin_prefetch(address);
 }
 
+/// Waits for some nanoseconds without touching memory, for use in a spin loop. Swift has no equivalent.
+static inline void peercache_pause(void) {
+#if defined(__x86_64__)
+    __builtin_ia32_pause();
+#elif defined(__aarch64__)
+    __asm__ volatile("isb");
+#endif
+}
+
 #endif
