@@ -9,12 +9,13 @@ enum Headlines {
     private static let rival = [ShopSystem.redisLocal.title]
     private static let rows = [
         Question.Row("Requests per second", "service.full.throughput", against: rival),
-        Question.Row("Requests per second with two instances", "service.full.throughput", in: "pair", against: rival),
-        Question.Row("Requests per second with large data", "service.large.full.throughput", in: "large", against: rival),
-        Question.Row("Requests per second during a deploy", "service.deploy.throughput", against: rival),
-        Question.Row("Duration of a deploy", "service.deploy.duration", against: rival),
-        Question.Row("Stale reads in the worst round", "service.full.stale", against: rival, showing: .maximum),
-        Question.Row("Stale reads in the worst deploy", "service.deploy.stale", against: rival, showing: .maximum),
+        Question.Row("CPU time per request", "service.full.cpu", against: rival),
+        Question.Row("Stale reads in all rounds", "service.full.staleReads", against: rival),
+        Question.Row("Two instances with the default memory: requests per second", "service.full.throughput", in: "pair", against: rival),
+        Question.Row("Near cache too small: requests per second", "service.large.full.throughput", in: "large", against: rival),
+        Question.Row("Deploy: requests per second", "service.deploy.throughput", against: rival),
+        Question.Row("Deploy: duration, including 8 s of fixed pauses", "service.deploy.duration", against: rival),
+        Question.Row("Deploy: stale reads in all rounds", "service.deploy.staleReads", against: rival),
     ]
 
     /// Replaces the text between the two marker comments of a page. Does nothing if the service has not been measured.

@@ -57,8 +57,8 @@ extension Question {
             Four instances of a Hummingbird shop serve product pages, lists and carts to 32 users, and 5 % of the requests write. The \
             same application runs on PeerCache, on one Redis server, and on Redis with a local cache of decoded products. All products \
             fit in the near cache and in that local cache. `dictionary` is the floor, whose instances share nothing. CPU time and memory \
-            include the Redis server. Queries and stale reads are relative to the number of requests. [The method](README.md#the-shop) \
-            has the details.
+            include the Redis server. The queries and the rate of stale reads are relative to the number of requests. \
+            [The method](README.md#the-shop) has the details.
             """,
         chart: "service",
         rows: shopRows("Full load", "service.full", in: "service") + shopRows("Rolling deploy", "service.deploy", in: "service") + [
@@ -95,7 +95,8 @@ extension Question {
             Row("\(title): CPU per request", "\(phase).cpu", in: comparison, against: shops, isCharted: true),
             Row("\(title): memory of all processes at the end", "\(phase).memory", in: comparison, against: shops),
             Row("\(title): database queries", "\(phase).queries", in: comparison, against: shops),
-            Row("\(title): stale reads in the worst round", "\(phase).stale", in: comparison, against: shops, showing: .maximum),
+            Row("\(title): stale reads in all rounds", "\(phase).staleReads", in: comparison, against: shops),
+            Row("\(title): rate of stale reads", "\(phase).stale", in: comparison, against: shops),
             Row("\(title): failed requests in the worst round", "\(phase).failed", in: comparison, against: shops, showing: .maximum),
         ]
     }

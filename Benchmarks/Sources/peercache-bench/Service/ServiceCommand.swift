@@ -27,11 +27,13 @@ struct ServiceCommand: ParsableCommand {
 
             CPU time and resident memory are sums over all instances and the Redis server. They exclude the load generator, which shares \
             their cores. A read of a product is stale if it misses a change whose invalidation had returned before the read began. \
-            Queries and stale reads are relative to the number of requests.
+            Stale reads are added up over all rounds. Their rate and the queries are relative to the number of requests.
             """
     )
 
     private typealias Figures = [ShopSystem: [ShopTally.Figure]]
+    /// Each system's tallies of the finished rounds, by phase.
+    private typealias History = [ShopPhase: [ShopSystem: [ShopTally]]]
 
     /// The size of the data with `--large`, as a multiple of the near cache's own share.
     private static let largeDataRatio = 5.0
@@ -100,9 +102,14 @@ struct ServiceCommand: ParsableCommand {
         signal(SIGPIPE, SIG_IGN)  // A request to an instance that has exited must count as a failure.
         Machine.write(peers: BaselineProgram.versions.filter { $0.key == "redis" }, asJSON: json)
         var measurements = Measurements()
+        var history = History()
         for round in 1...rounds {
             Report.progress("\(name): round \(round) of \(rounds)")
-            try runRound(into: &measurements)
+            try runRound(into: &measurements, &history)
+        }
+        for phase in ShopPhase.allCases {
+            guard let tallies = history[phase] else { continue }
+            compare(tallies.mapValues { $0.staleFigures(of: phase) }, into: &measurements)
         }
         Report.write(measurements, asJSON: json)
     }
@@ -129,7 +136,7 @@ struct ServiceCommand: ParsableCommand {
         }
     }
 
-    private func runRound(into measurements: inout Measurements) throws {
+    private func runRound(into measurements: inout Measurements, _ history: inout History) throws {
         let traffic = ShopTraffic(products: products)
         let memory = try memoryMegabytes()
         var deployments: [ShopDeployment] = []
@@ -146,7 +153,11 @@ struct ServiceCommand: ParsableCommand {
 
         for phase in try chosenPhases() {
             let participants = deployments.filter { $0.system != .dictionary || phase == .full }
-            compare(try measure(phase, of: participants, traffic), into: &measurements)
+            let tallies = try measure(phase, of: participants, traffic)
+            compare(tallies.mapValues { $0.figures(of: phase) }, into: &measurements)
+            for (system, tally) in tallies {
+                history[phase, default: [:]][system, default: []].append(tally)
+            }
             // The peak memory is compared with a limit, and not with another system.
             if phase == .deploy, let peers = deployments.first(where: { $0.system == .peercache }) {
                 measurements.addPeakMemory("\(name).deploy.peak", bytes: try peers.peakBytes(), memoryMegabytes: memory)
@@ -164,7 +175,7 @@ struct ServiceCommand: ParsableCommand {
         _ = try ShopLoad(ports: deployment.ports, users: users).run(traffic.reads) { Thread.sleep(forTimeInterval: warmup) }
     }
 
-    private func measure(_ phase: ShopPhase, of deployments: [ShopDeployment], _ traffic: ShopTraffic) throws -> Figures {
+    private func measure(_ phase: ShopPhase, of deployments: [ShopDeployment], _ traffic: ShopTraffic) throws -> [ShopSystem: ShopTally] {
         var tallies: [ShopSystem: ShopTally] = [:]
         for _ in 0..<turnCount(of: phase) {
             for deployment in deployments {
@@ -174,7 +185,7 @@ struct ServiceCommand: ParsableCommand {
                 try tallies[deployment.system, default: ShopTally()].add(result, failures: failures, of: deployment, since: before)
             }
         }
-        return tallies.mapValues { $0.figures(of: phase) }
+        return tallies
     }
 
     private func turnCount(of phase: ShopPhase) -> Int {

@@ -14,7 +14,7 @@ struct ShopTally {
         let unit: String
     }
 
-    private var requests = 0
+    private(set) var requests = 0
     private var failures = 0
     private var seconds = 0.0
     private var usage = ShopDeployment.Usage()
@@ -22,6 +22,8 @@ struct ShopTally {
     /// Each turn's latencies, in microseconds.
     private var medianLatencies: [Double] = []
     private var p99Latencies: [Double] = []
+
+    var staleReads: Int { usage.staleReads }
 
     /// - Parameter before: The deployment's usage when the turn began.
     mutating func add(_ result: LoadResult, failures: Int, of deployment: ShopDeployment, since before: ShopDeployment.Usage) throws {
@@ -53,8 +55,19 @@ struct ShopTally {
             Figure(metric: "\(phase).cpu", value: cpu, unit: "µs"),
             Figure(metric: "\(phase).memory", value: Double(residentBytes) / Double(1 << 20), unit: "MiB"),
             Figure(metric: "\(phase).queries", value: Double(usage.queries) * 1000 / count, unit: "per 1000"),
-            Figure(metric: "\(phase).stale", value: Double(usage.staleReads) * 1e6 / count, unit: "per million"),
             failed,
+        ]
+    }
+}
+
+extension [ShopTally] {
+    /// Adds up the stale reads of all rounds, because a single round has too few for a median.
+    func staleFigures(of phase: ShopPhase) -> [ShopTally.Figure] {
+        let staleReads = Double(map(\.staleReads).reduce(0, +))
+        let requests = Double(map(\.requests).reduce(0, +))
+        return [
+            ShopTally.Figure(metric: "\(phase).staleReads", value: staleReads, unit: "reads"),
+            ShopTally.Figure(metric: "\(phase).stale", value: staleReads * 1e6 / requests, unit: "per million"),
         ]
     }
 }
