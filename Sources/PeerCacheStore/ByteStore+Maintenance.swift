@@ -86,6 +86,16 @@ extension ByteStore {
         _ = shared.arena.pointee.trim(shared.budget.pointee, for: min(bytes, headroom + bytesMax))
     }
 
+    /// Turns some of the gaps that removed entries have left into free pages. It compacts at most one shard, in O(entries in the shard).
+    package func compact() {
+        for number in 0..<shardCount {
+            let didFreePage = lockedShards[number].withLock { $0.shouldCompact && $0.compact() }
+            if didFreePage {
+                return
+            }
+        }
+    }
+
     /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
     package var memory: StoreStatistics {
         var memory = StoreStatistics()

@@ -21,6 +21,11 @@ struct NearLoan: Sendable {
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         near.resize(toCost: budget.nearBytes + lentCost, now: now, evictionsMax: Self.evictionsPerTick)
 
+        // Only whole pages can be lent. A handoff leaves gaps in all pages, and the store would not close them until it is full.
+        if lentBytes < budget.nearLoanBytesMax {
+            store.compact()
+        }
+
         // A store that was full keeps its free pages, and they are resident.
         let borrowedCost = near.usage.cost - budget.nearBytes
         if borrowedCost > 0 {

@@ -1,11 +1,11 @@
 import PeerCacheTestTraits
-import PeerCacheTesting
 import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
+@testable import PeerCacheTesting
 
 /// Tests that the near cache borrows the store's unused memory, and gives it back.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct NearLoanTests {
@@ -84,6 +84,32 @@ import Testing
             #expect(survivor.snapshot().caches["filler"]?.entries == fillerCount)
             #expect(survivor.engine.coherence.near.currentCostMax < Self.ownShare * 11 / 10)
             #expect(survivor.engine.coherence.near.usage.cost < Self.ownShare * 11 / 10)
+        }
+    }
+
+    /// The keys that move away leave gaps in all of the store's pages, but no page empty.
+    @Test func loanReturnsAfterAJoinerHasTakenKeys() async throws {
+        try await withPeers(1) { cluster in
+            let peer = cluster.peers[0]
+            let near = peer.engine.coherence.near
+            try await ClusterClock.sleep(for: .milliseconds(200))
+            let limitWithWholeLoan = near.currentCostMax
+            let smallValue = [UInt8](repeating: 1, count: 900)
+            let keys = 0..<10_000
+            let filler = filler(on: peer)
+            for key in keys {
+                try await filler.set(key, smallValue)
+            }
+            try await eventually("the loan has ended") { near.currentCostMax == Self.ownShare }
+            #expect(peer.snapshot().evictions == 0)
+
+            let joiner = try await cluster.add(1)[0].peer
+            let joinerFiller = self.filler(on: joiner)
+            try await eventually("the loan has returned", seconds: 120) { near.currentCostMax == limitWithWholeLoan }
+
+            let values = try await joinerFiller.getMany(Array(keys))
+            #expect(values.count == keys.count)
+            #expect(values.values.allSatisfy { $0 == smallValue })
         }
     }
 }
