@@ -86,7 +86,8 @@ extension ByteStore {
         _ = shared.arena.pointee.trim(shared.budget.pointee, for: min(bytes, headroom + bytesMax))
     }
 
-    /// Turns some of the gaps that removed entries have left into free pages. It compacts at most one shard, in O(entries in the shard).
+    /// Turns some of the gaps that removed entries have left into free pages. It stops at the first shard that frees a page, and
+    /// takes O(entries in that shard).
     package func compact() {
         for number in 0..<shardCount {
             let didFreePage = lockedShards[number].withLock { $0.shouldCompact && $0.compact() }

@@ -6,6 +6,8 @@ struct NearLoan: Sendable {
     private static let reserveDivisor = 8
     /// A decoded value may take this many times its cost. See ``DecodedSize``.
     private static let bytesPerCost = 2
+    /// The near cache needs more room when it has only this part of its limit left.
+    private static let nearlyFullDivisor = 8
     private static let evictionsPerTick = 50_000
     /// Writers that need a page wait while pages are released.
     private static let releasedBytesPerTick = 4 << 20
@@ -13,6 +15,11 @@ struct NearLoan: Sendable {
     let budget: MemoryBudget
     let store: ByteStore
     let near: NearStore
+
+    private var isNearCacheNearlyFull: Bool {
+        let limit = near.currentCostMax
+        return limit - near.usage.cost < limit / Self.nearlyFullDivisor
+    }
 
     func tick() {
         let spareBytes = max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor)
@@ -22,7 +29,8 @@ struct NearLoan: Sendable {
         near.resize(toCost: budget.nearBytes + lentCost, now: now, evictionsMax: Self.evictionsPerTick)
 
         // Only whole pages can be lent. A handoff leaves gaps in all pages, and the store would not close them until it is full.
-        if lentBytes < budget.nearLoanBytesMax {
+        // Compaction pauses a shard, so it is done only for a near cache that would use the pages.
+        if isNearCacheNearlyFull, lentBytes < budget.nearLoanBytesMax {
             store.compact()
         }
 

@@ -88,12 +88,10 @@ import Testing
     }
 
     /// The keys that move away leave gaps in all of the store's pages, but no page empty.
-    @Test func loanReturnsAfterAJoinerHasTakenKeys() async throws {
+    @Test func loanReturnsWhenItIsNeededAfterAJoinerHasTakenKeys() async throws {
         try await withPeers(1) { cluster in
             let peer = cluster.peers[0]
             let near = peer.engine.coherence.near
-            try await ClusterClock.sleep(for: .milliseconds(200))
-            let limitWithWholeLoan = near.currentCostMax
             let smallValue = [UInt8](repeating: 1, count: 900)
             let keys = 0..<10_000
             let filler = filler(on: peer)
@@ -105,7 +103,14 @@ import Testing
 
             let joiner = try await cluster.add(1)[0].peer
             let joinerFiller = self.filler(on: joiner)
-            try await eventually("the loan has returned", seconds: 120) { near.currentCostMax == limitWithWholeLoan }
+            try await eventually("the keys have moved", seconds: 120) { peer.engine.store.memory.entries < keys.count * 2 / 3 }
+            try await ClusterClock.sleep(for: .seconds(10))
+            #expect(near.currentCostMax < Self.ownShare * 11 / 10, "the store is not compacted for an empty near cache")
+
+            for _ in 0..<10 {
+                try await readHotKeys(on: peer)
+            }
+            #expect(peer.snapshot().nearEntries == Self.hotKeys.count)
 
             let values = try await joinerFiller.getMany(Array(keys))
             #expect(values.count == keys.count)
