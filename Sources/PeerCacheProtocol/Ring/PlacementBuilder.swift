@@ -128,6 +128,8 @@ struct PlacementBuilder: ~Copyable {
             }
         }
 
+        // All empty arrays share one buffer. Setting its count would be reported as a data race.
+        guard !assignments.isEmpty else { return }
         table = ContiguousArray(unsafeUninitializedCapacity: assignments.count) { table, count in
             for position in 0..<assignments.count {
                 let peer = Int(assignments[position])
