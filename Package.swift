@@ -73,6 +73,7 @@ let cTargets: [Target] = [
     .target(name: "CPeerCacheWire", dependencies: ["CPeerCacheProtobuf"], exclude: ["peer.proto"]),
     .target(name: "CPeerCacheServiceRecords", linkerSettings: [.linkedLibrary("resolv")]),
     .target(name: "CPeerCacheLibcrypto"),
+    .target(name: "CPeerCacheHeap"),
     .target(name: "CPeerCacheThreadNumber"),
     .target(name: "CPeerCacheThreadStack"),
     .target(
@@ -110,7 +111,7 @@ let modules: [Target] = [
         ]
     ),
     .target(name: "PeerCacheRPC", dependencies: ["PeerCacheTransport", "CPeerCacheThreadNumber", nio("NIOCore"), logging, tracing]),
-    .target(name: "PeerCacheEngine", dependencies: ["PeerCacheRPC", "PeerCacheNearCache", metrics]),
+    .target(name: "PeerCacheEngine", dependencies: ["CPeerCacheHeap", "PeerCacheRPC", "PeerCacheNearCache", metrics]),
     .target(name: "PeerCacheTier", dependencies: ["PeerCacheEngine", "PeerCacheRedisClient"]),
     .target(name: "PeerCacheRegions", dependencies: ["PeerCacheEngine"]),
     .target(name: "PeerCacheQuorum", dependencies: ["PeerCacheEngine"]),

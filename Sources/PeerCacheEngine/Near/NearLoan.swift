@@ -12,16 +12,29 @@ struct NearLoan: Sendable {
     /// Writers that need a page wait while pages are released.
     private static let releasedBytesPerTick = 4 << 20
 
-    let budget: MemoryBudget
-    let store: ByteStore
-    let near: NearStore
+    private let budget: MemoryBudget
+    private let store: ByteStore
+    private let near: NearStore
+    private let heapTrimmer: HeapTrimmer
+
+    init(budget: MemoryBudget, store: ByteStore, near: NearStore) {
+        self.budget = budget
+        self.store = store
+        self.near = near
+        self.heapTrimmer = HeapTrimmer(loanBytesMax: budget.nearLoanBytesMax)
+    }
 
     private var isNearCacheNearlyFull: Bool {
         let limit = near.currentCostMax
         return limit - near.usage.cost < limit / Self.nearlyFullDivisor
     }
 
+    private var borrowedBytes: Int { max(0, near.usage.cost - budget.nearBytes) * Self.bytesPerCost }
+
     func tick() {
+        // Evicted entries are destroyed a little later, so this comes before the next evictions.
+        heapTrimmer.update(borrowedBytes: borrowedBytes)
+
         let spareBytes = max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor)
         let lentBytes = min(spareBytes, budget.nearLoanBytesMax)
         let lentCost = lentBytes / Self.bytesPerCost
@@ -35,9 +48,8 @@ struct NearLoan: Sendable {
         }
 
         // A store that was full keeps its free pages, and they are resident.
-        let borrowedCost = near.usage.cost - budget.nearBytes
-        if borrowedCost > 0 {
-            store.releaseFreePages(toLeave: borrowedCost * Self.bytesPerCost, bytesMax: Self.releasedBytesPerTick)
+        if borrowedBytes > 0 {
+            store.releaseFreePages(toLeave: borrowedBytes, bytesMax: Self.releasedBytesPerTick)
         }
     }
 }
