@@ -32,13 +32,14 @@ struct NearLoan: Sendable {
     private var borrowedBytes: Int { max(0, near.usage.cost - budget.nearBytes) * Self.bytesPerCost }
 
     func tick() {
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
+
         // Evicted entries are destroyed a little later, so this comes before the next evictions.
-        heapTrimmer.update(borrowedBytes: borrowedBytes)
+        heapTrimmer.update(borrowedBytes: borrowedBytes, now: now)
 
         let spareBytes = max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor)
         let lentBytes = min(spareBytes, budget.nearLoanBytesMax)
         let lentCost = lentBytes / Self.bytesPerCost
-        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         near.resize(toCost: budget.nearBytes + lentCost, now: now, evictionsMax: Self.evictionsPerTick)
 
         // Only whole pages can be lent. A handoff leaves gaps in all pages, and the store would not close them until it is full.
