@@ -57,7 +57,8 @@ package final class Engine: Sendable {
 
         let memory = MemoryBudget(totalBytes: memoryBytes)
         let near = NearStore(limits: .init(entriesMax: memory.nearEntriesMax, costMax: memory.nearBytes))
-        nearLoan = NearLoan(budget: memory, store: store, near: near)
+        let heapTrimmer = HeapTrimmer(loanBytesMax: memory.nearLoanBytesMax)
+        nearLoan = NearLoan(budget: memory, store: store, near: near, heapTrimmer: heapTrimmer)
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: memory.sharerBytes)
 
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.

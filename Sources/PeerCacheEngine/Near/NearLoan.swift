@@ -17,11 +17,11 @@ struct NearLoan: Sendable {
     private let near: NearStore
     private let heapTrimmer: HeapTrimmer
 
-    init(budget: MemoryBudget, store: ByteStore, near: NearStore) {
+    init(budget: MemoryBudget, store: ByteStore, near: NearStore, heapTrimmer: HeapTrimmer) {
         self.budget = budget
         self.store = store
         self.near = near
-        self.heapTrimmer = HeapTrimmer(loanBytesMax: budget.nearLoanBytesMax)
+        self.heapTrimmer = heapTrimmer
     }
 
     private var isNearCacheNearlyFull: Bool {
@@ -31,20 +31,19 @@ struct NearLoan: Sendable {
 
     private var borrowedBytes: Int { max(0, near.usage.cost - budget.nearBytes) * Self.bytesPerCost }
 
+    private var spareBytes: Int { max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor) }
+
     func tick() {
-        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
-
         // Evicted entries are destroyed a little later, so this comes before the next evictions.
-        heapTrimmer.update(borrowedBytes: borrowedBytes, now: now)
+        trimHeapIfDue()
 
-        let spareBytes = max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor)
-        let lentBytes = min(spareBytes, budget.nearLoanBytesMax)
-        let lentCost = lentBytes / Self.bytesPerCost
-        near.resize(toCost: budget.nearBytes + lentCost, now: now, evictionsMax: Self.evictionsPerTick)
+        let allowedBytes = heapTrimmer.allowedLoanBytes
+        let lentBytes = min(spareBytes, allowedBytes)
+        setLoan(toBytes: lentBytes)
 
         // Only whole pages can be lent. A handoff leaves gaps in all pages, and the store would not close them until it is full.
         // Compaction pauses a shard, so it is done only for a near cache that would use the pages.
-        if isNearCacheNearlyFull, lentBytes < budget.nearLoanBytesMax {
+        if isNearCacheNearlyFull, lentBytes < allowedBytes {
             store.compact()
         }
 
@@ -52,5 +51,20 @@ struct NearLoan: Sendable {
         if borrowedBytes > 0 {
             store.releaseFreePages(toLeave: borrowedBytes, bytesMax: Self.releasedBytesPerTick)
         }
+    }
+
+    private func trimHeapIfDue() {
+        let bytes = borrowedBytes
+        guard heapTrimmer.isTrimDue(borrowedBytes: bytes) else { return }
+        // The store must not wait for a slow trim. And if the near cache grew during the trim, the new entries would be evicted right
+        // after it, and the allocator would keep their memory.
+        setLoan(toBytes: min(bytes, spareBytes))
+        heapTrimmer.trim(borrowedBytes: bytes)
+    }
+
+    private func setLoan(toBytes bytes: Int) {
+        let cost = budget.nearBytes + bytes / Self.bytesPerCost
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
+        near.resize(toCost: cost, now: now, evictionsMax: Self.evictionsPerTick)
     }
 }

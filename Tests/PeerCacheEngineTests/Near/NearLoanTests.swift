@@ -1,5 +1,7 @@
+import PeerCacheCore
 import PeerCacheTestTraits
 import PeerCacheTransport
+import Synchronization
 import Testing
 
 @testable import PeerCache
@@ -37,6 +39,17 @@ import Testing
         peer.cache("filler", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero))
     }
 
+    private func leaveGapsInTheStore(of peer: CachePeer) async throws {
+        let filler = filler(on: peer)
+        let keys = 0..<3_000
+        for key in keys {
+            try await filler.set(key, [UInt8](repeating: 1, count: 900))
+        }
+        for key in keys where !key.isMultiple(of: 4) {
+            try await filler.remove(key)
+        }
+    }
+
     @Test func nearCacheHoldsMoreThanItsShareWhileTheStoreHasRoom() async throws {
         try await withPeers(1) { cluster in
             let cost = try await readHotKeys(on: cluster.peers[0])
@@ -63,6 +76,81 @@ import Testing
             #expect(borrowed > 0)
             let store = peer.engine.store.memory
             #expect(store.limit - store.usedBytes >= 2 * borrowed, "the store has released the pages that it lends")
+        }
+    }
+
+    /// The loan grows in steps, and each step must have room for an entry of nearly the largest size.
+    @Test func largeValuesGetTheWholeLoan() async throws {
+        try await withPeers(1) { cluster in
+            let peer = cluster.peers[0]
+            let options = CacheOptions(nearFor: .seconds(3_600))
+            let cache = peer.cache("large", key: Int.self, value: [UInt8].self, options: options) { _ in
+                [UInt8](repeating: 1, count: 210_000)
+            }
+            for _ in 0..<10 {
+                for key in 0..<20 {
+                    _ = try await cache.get(key)
+                }
+                try await ClusterClock.sleep(for: .milliseconds(200))
+            }
+            let wholeLoan = MemoryBudget(totalBytes: Self.memory.bytes).nearLoanBytesMax
+            #expect(peer.engine.coherence.near.currentCostMax == Self.ownShare + wholeLoan / 2)
+        }
+    }
+
+    @Test func loanWaitsToGrowAfterASlowTrim() async throws {
+        try await withPeers(1) { cluster in
+            let engine = cluster.peers[0].engine
+            let near = engine.coherence.near
+            try await leaveGapsInTheStore(of: cluster.peers[0])
+            let cost = try await readHotKeys(on: cluster.peers[0])
+            #expect(near.currentCostMax > cost)
+
+            let budget = MemoryBudget(totalBytes: Self.memory.bytes)
+            let clock = Mutex(MonotonicTime.zero)
+            let limitsDuringTrims = Mutex<[Int]>([])
+            let slowTrimmer = HeapTrimmer(
+                loanBytesMax: budget.nearLoanBytesMax,
+                now: { clock.withLock { $0 } },
+                trimHeap: {
+                    limitsDuringTrims.withLock { $0.append(near.currentCostMax) }
+                    clock.withLock { $0 += .seconds(1) }
+                }
+            )
+            let loan = NearLoan(budget: budget, store: engine.store, near: near, heapTrimmer: slowTrimmer)
+            let unusedBytes = engine.store.unusedBytes
+            loan.tick()
+            #expect(limitsDuringTrims.withLock { $0 } == [cost])
+            #expect(near.currentCostMax == cost)
+            #expect(engine.store.unusedBytes == unusedBytes, "the store is not compacted for a loan that has to wait")
+            #expect(near.usage.cost == cost, "the near cache keeps what it has borrowed")
+
+            clock.withLock { $0 += .seconds(20) }
+            loan.tick()
+            #expect(near.currentCostMax > cost)
+        }
+    }
+
+    @Test func loanIsGivenBackBeforeATrim() async throws {
+        try await withPeers(1) { cluster in
+            let peer = cluster.peers[0]
+            let near = peer.engine.coherence.near
+            try await readHotKeys(on: peer)
+            let filler = filler(on: peer)
+            for key in 0..<1_000 {
+                try await filler.set(key, Self.value)
+            }
+            #expect(near.usage.cost > Self.ownShare, "the peer has not ticked since the store was filled")
+
+            let budget = MemoryBudget(totalBytes: Self.memory.bytes)
+            let limitsDuringTrims = Mutex<[Int]>([])
+            let trimmer = HeapTrimmer(
+                loanBytesMax: budget.nearLoanBytesMax,
+                trimHeap: { limitsDuringTrims.withLock { $0.append(near.currentCostMax) } }
+            )
+            NearLoan(budget: budget, store: peer.engine.store, near: near, heapTrimmer: trimmer).tick()
+            let limit = try #require(limitsDuringTrims.withLock { $0.first })
+            #expect(limit < Self.ownShare * 11 / 10)
         }
     }
 
