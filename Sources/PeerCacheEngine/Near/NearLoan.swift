@@ -34,7 +34,7 @@ struct NearLoan: Sendable {
     private var spareBytes: Int { max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor) }
 
     func tick() {
-        // Evicted entries are destroyed a little later, so this comes before the next evictions.
+        // Evicted entries are destroyed a little later, so a trim returns the memory of those that earlier ticks evicted.
         trimHeapIfDue()
 
         let allowedBytes = heapTrimmer.allowedLoanBytes
@@ -56,8 +56,8 @@ struct NearLoan: Sendable {
     private func trimHeapIfDue() {
         let bytes = borrowedBytes
         guard heapTrimmer.isTrimDue(borrowedBytes: bytes) else { return }
-        // The store must not wait for a slow trim. And if the near cache grew during the trim, the new entries would be evicted right
-        // after it, and the allocator would keep their memory.
+        // A trim can be slow, so the near cache first gives back what the store needs. It must also not grow during the trim: the new
+        // entries would be evicted right afterwards, and the allocator would keep their memory.
         setLoan(toBytes: min(bytes, spareBytes))
         heapTrimmer.trim(borrowedBytes: bytes)
     }
