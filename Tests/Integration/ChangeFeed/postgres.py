@@ -7,6 +7,7 @@ import secrets
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -32,6 +33,19 @@ def install() -> Path:
     if initdb := shutil.which("initdb"):
         return Path(initdb).resolve().parent
     raise Failure("Cannot find PostgreSQL. Install it, and add the folder that contains initdb to PATH.")
+
+
+@contextlib.contextmanager
+def newest_programs() -> Iterator[Path]:
+    """Installs the newest PostgreSQL from conda-forge into a temporary folder, and yields the folder with its programs."""
+    if not shutil.which("micromamba"):
+        sys.exit("Cannot install the newest PostgreSQL. Install micromamba, and add it to PATH.")
+    with tempfile.TemporaryDirectory(prefix="peercache-conda-") as folder:
+        # The server may run as another user.
+        Path(folder).chmod(0o755)
+        prefix = Path(folder) / "postgresql"
+        subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--channel", "conda-forge", "postgresql"], check=True)
+        yield prefix / "bin"
 
 
 class Session:
@@ -131,8 +145,7 @@ class Postgres:
 
 
 @contextlib.contextmanager
-def temporary_postgres(log: Path) -> Iterator[Postgres]:
-    programs = install()
+def temporary_postgres(programs: Path, log: Path) -> Iterator[Postgres]:
     with tempfile.TemporaryDirectory(prefix="peercache-postgres-") as folder:
         server = Postgres(programs, Path(folder), log)
         try:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from instance import Instance
 from ports import free_port
-from postgres import REPOSITORY, Postgres, temporary_postgres
+from postgres import REPOSITORY, Postgres, install, temporary_postgres
 from waiting import Failure, wait_until
 
 MANUAL = REPOSITORY / "docs/change-feed.md"
@@ -104,8 +104,11 @@ class Service:
 
 
 @contextlib.contextmanager
-def temporary_service(program: Path, release: str, check_seconds: float) -> Iterator[Service]:
-    """Yields a service that has no instances yet. After a `Failure`, it prints the end of each log and exits with status 1."""
+def temporary_service(program: Path, release: str, check_seconds: float, postgres: Path | None = None) -> Iterator[Service]:
+    """Yields a service that has no instances yet. After a `Failure`, it prints the end of each log and exits with status 1.
+
+    `postgres` is the folder with the server's programs. By default, it is that of the system's package.
+    """
     # Exiting unwinds the stack. Otherwise the database and paused instances would outlive this process.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: sys.exit(128 + received))
@@ -113,8 +116,10 @@ def temporary_service(program: Path, release: str, check_seconds: float) -> Iter
     with tempfile.TemporaryDirectory(prefix="peercache-feed-") as folder:
         logs = Path(folder)
         try:
+            # The instances need the client library of the system's package in any case.
+            system_postgres = install()
             with (
-                temporary_postgres(logs / "postgres.log") as database,
+                temporary_postgres(postgres or system_postgres, logs / "postgres.log") as database,
                 contextlib.closing(Service(program, release, check_seconds, database, logs)) as service,
             ):
                 database.execute(f"CREATE ROLE feed LOGIN PASSWORD '{database.environment['PGPASSWORD']}'")
