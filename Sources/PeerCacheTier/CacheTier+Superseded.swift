@@ -5,7 +5,8 @@ extension CacheTier {
     package func supersededWrites(among writes: [Outbox.Change]) async -> [Outbox.Change]? {
         let entryKeys = writes.map { keyFormat.entry($0.key.bytes) }
         let keys = entryKeys + [keyFormat.watermarkKey]
-        guard let values = await tier.call({ try await $0.read(keys) }), values.count == keys.count else { return nil }
+        let values = await tier.call(waitingUntil: callerDeadline) { try await $0.read(keys) }
+        guard let values, values.count == keys.count else { return nil }
 
         let watermark = Self.stamp(of: values[writes.count])
         let clearedThrough = mayBeMissedClear(watermark) ? watermark : Stamp.zero

@@ -20,6 +20,9 @@ package final class CacheTier: BackingStore {
 
     package var threads: TaskOwner.Threads { tier.store.threads }
 
+    /// The time until which an operation that starts now waits for a slow store.
+    var callerDeadline: MonotonicTime { tier.callerDeadline(for: tier.caches.byIndex[index]?.descriptor) }
+
     // MARK: Writes
 
     package func observes(_: KeyOwner.Write, in _: CacheDescriptor) -> Bool {
@@ -40,13 +43,21 @@ package final class CacheTier: BackingStore {
     }
 
     package func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable (Bool) -> Void) {
-        let tier = tier
+        whenWritten(key, waitingUntil: callerDeadline, next)
+    }
+
+    private func whenWritten(_ key: OwnedKey, waitingUntil deadline: MonotonicTime, _ next: @escaping @Sendable (Bool) -> Void) {
         let knownResult = tier.state.withLock { state -> Bool? in
-            guard !state.link.isUnavailable else { return !state.outbox.covers(key) }
+            let isOutOfTime = state.link.isSlow && ClusterClock.monotonicNow >= deadline
+            guard !state.link.isUnavailable, !isOutOfTime else { return !state.outbox.covers(key) }
             let releaseCount = state.outbox.releaseCount
-            let isWaiting = state.outbox.wait(for: key) {
+            let isWaiting = state.outbox.wait(for: key) { [self] in
                 let isAcknowledged = tier.state.withLock { $0.outbox.releaseCount == releaseCount }
-                next(isAcknowledged)
+                if isAcknowledged {
+                    next(true)
+                } else {
+                    whenWritten(key, waitingUntil: deadline, next)
+                }
             }
             return isWaiting ? nil : true
         }
@@ -69,7 +80,7 @@ package final class CacheTier: BackingStore {
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
         let mustWait = tier.state.withLock { state in
             state.outbox.clear(cache, upTo: stamp)
-            guard !state.link.isUnavailable else { return false }
+            guard !state.link.isUnavailable, !state.link.isSlow else { return false }
             return state.outbox.wait(for: cache, next)
         }
         if mustWait {
@@ -81,10 +92,11 @@ package final class CacheTier: BackingStore {
 
     /// Writes the same tombstones as the owners do. This bypasses the outbox, which would send this peer's own copy of a key.
     package func confirmRemovals(_ removals: [Outbox.Change]) async -> Bool {
+        let deadline = callerDeadline
         await tier.waitUntilStarted()
         for batch in removals.slices(of: Outbox.batchMax) {
             let entries = batch.map { Tier.tombstone(for: keyFormat.entry($0.key.bytes), changedAt: $0.stamp) }
-            guard await tier.write(entries) else { return false }
+            guard await tier.write(entries, waitingUntil: deadline) else { return false }
         }
         return true
     }
@@ -92,7 +104,7 @@ package final class CacheTier: BackingStore {
     package func confirmClear(upTo stamp: Stamp) async -> Bool {
         guard let datasetID = tier.state.withLock({ $0.watermarks[index]?.datasetID }) else { return false }
         let record = TierRecord(stamp, .watermark(datasetID: datasetID))
-        return await tier.write([(key: keyFormat.watermarkKey, value: record.bytes, lifetime: nil)])
+        return await tier.write([(key: keyFormat.watermarkKey, value: record.bytes, lifetime: nil)], waitingUntil: callerDeadline)
     }
 
     package func retire() {
@@ -111,7 +123,8 @@ package final class CacheTier: BackingStore {
         stamp: Stamp,
         canReload: Bool
     ) async -> ReadThrough {
-        guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
+        let deadline = canReload ? .distantPast : tier.callerDeadline(for: cache)
+        guard let result = await tier.read(key, of: cache, keyFormat, waitingUntil: deadline) else { return .unknown }
         guard case .record(let record) = result, case .value(let value, let expiresAt, let typeFingerprint, _) = record.content else {
             statistics.counters.add(.tierMisses)
             return .miss

@@ -2,7 +2,12 @@ package import PeerCacheEngine
 
 extension Tier {
     /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or if its record may be stale.
-    package func read(_ key: HashedKey, of cache: CacheDescriptor, _ keyFormat: TierKeyFormat) async -> TierReadResult? {
+    package func read(
+        _ key: HashedKey,
+        of cache: CacheDescriptor,
+        _ keyFormat: TierKeyFormat,
+        waitingUntil deadline: MonotonicTime
+    ) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
         let ownedKey = OwnedKey(key, of: cache)
@@ -13,7 +18,7 @@ extension Tier {
         guard let expected, let distrusted = distrustedStamp(of: cache) else { return nil }
 
         let keys = [keyFormat.entry(key.bytes), keyFormat.watermarkKey]
-        guard let values = await call({ try await $0.read(keys) }) else { return nil }
+        guard let values = await call(waitingUntil: deadline, { try await $0.read(keys) }) else { return nil }
         guard values.count == keys.count else {
             markFailed("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
             return nil

@@ -57,7 +57,8 @@ extension Tier {
 
     private func ensureWatermarks(_ caches: [UntypedCache], _ datasetID: String) async {
         let keys = caches.compactMap { cacheTier(of: $0)?.keyFormat.watermarkKey }
-        guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
+        let values = await call(waitingUntil: .distantFuture) { try await $0.read(keys) }
+        guard let values, values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
             let isSameDataset = reconcileWatermark(of: cache, withStored: value, in: datasetID)
             guard isSameDataset else {

@@ -85,7 +85,7 @@ extension Tier {
             let datasetHash = TierRecord.datasetHash(watermark.datasetID, for: cache.descriptor)
             guard let entry = entry(change, cache, tier.keyFormat, datasetHash: datasetHash) else { continue }
             if byteCount + entry.value.count > Self.writeBytesMax, !entries.isEmpty {
-                guard await write(entries) else { return false }
+                guard await write(entries, waitingUntil: .distantFuture) else { return false }
                 entries = []
                 byteCount = 0
             }
@@ -95,7 +95,7 @@ extension Tier {
         if entries.isEmpty {
             return true
         }
-        return await write(entries)
+        return await write(entries, waitingUntil: .distantFuture)
     }
 
     /// Whether a stored value may be written to the store. After a lapse of the lease, the majority may have replaced or removed the value,
@@ -159,9 +159,9 @@ extension Tier {
         return (key: key, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
 
-    func write(_ entries: [TierWrite]) async -> Bool {
+    func write(_ entries: [TierWrite], waitingUntil deadline: MonotonicTime) async -> Bool {
         let byteCount = entries.reduce(0) { $0 + $1.value.count }
-        guard let results = await call(sending: byteCount, { try await $0.write(entries) }) else { return false }
+        guard let results = await call(sending: byteCount, waitingUntil: deadline, { try await $0.write(entries) }) else { return false }
         guard results.count == entries.count else {
             markFailed("the store's write(_:) returned \(results.count) results for \(entries.count) entries")
             return false
@@ -170,15 +170,15 @@ extension Tier {
         if refused.isEmpty {
             return true
         }
-        return await overwriteFutureStamps(refused)
+        return await overwriteFutureStamps(refused, waitingUntil: deadline)
     }
 
     /// Handles writes that the store rejected because it has a record with a higher stamp. Usually another owner wrote that record, and the
     /// record is kept. However, a stamp in the future means that the cluster has restarted with its clock set back. In that case, the write
     /// is repeated with a stamp above the record's.
-    private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
+    private func overwriteFutureStamps(_ refused: [TierWrite], waitingUntil deadline: MonotonicTime) async -> Bool {
         let keys = refused.map(\.key)
-        guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }
+        guard let values = await call(waitingUntil: deadline, { try await $0.read(keys) }), values.count == keys.count else { return false }
 
         let futureStart = cluster.time + Self.clockMargin
         let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
@@ -190,7 +190,7 @@ extension Tier {
         if entries.isEmpty {
             return true
         }
-        let results = await call { try await $0.write(entries) }
+        let results = await call(waitingUntil: deadline) { try await $0.write(entries) }
         return results != nil
     }
 

@@ -2,10 +2,16 @@ package import PeerCacheEngine
 
 /// The plug-in that makes all calls to the backing store (`tier.md`). It manages the connection, the operations in flight, and the outbox
 /// of unsent changes. Reads are in `Tier+Read.swift`, writes in `Tier+Write.swift`, and watermarks in `Tier+Watermarks.swift`.
+///
+/// If a response takes longer than `timeout`, callers continue without the store. A cache that requires the tier has no such fallback. If the
+/// peer has one, the link only counts as slow at first, and its operations keep running until `requestTimeout` has passed.
 package final class Tier: Plugin {
     /// A store operation that is in flight.
     fileprivate struct Call: Sendable {
+        /// The time after which the response is overdue.
         let deadline: MonotonicTime
+        /// The time until which the caller waits although the link is slow.
+        let callerDeadline: MonotonicTime
         let fail: @Sendable () -> Void
         var task: UInt64?
     }
@@ -65,6 +71,7 @@ package final class Tier: Plugin {
     private let timeout: TimeSpan
     private let logger: Logger
     private let linkChanges = ChangeSignal()
+    private let slowLinkLog = LogThrottle<SingleTopic>(interval: .seconds(60))
 
     /// The time limit for an attempt to connect. It is at least a second, because an attempt takes several round trips.
     private var connectTimeout: TimeSpan { max(timeout, .seconds(1)) }
@@ -130,16 +137,19 @@ package final class Tier: Plugin {
     /// The time at which this peer's cluster was founded or resumed as a minority, or zero before this peer's first takeover.
     var clusterOrigin: ClockReading { replicator.state.withLock { $0.machine.origin } }
 
-    package var isUp: Bool { state.withLock { $0.link.isUp } }
+    package var isUp: Bool { state.withLock { $0.link.isUp && !$0.link.isSlow } }
 
     package var pendingCount: Int { state.withLock { $0.outbox.count } }
 
     // MARK: Operations
 
     /// Runs a store operation. Returns `nil` if it fails or times out, or if the store is unreachable.
-    /// - Parameter byteCount: The number of bytes that the operation sends. Larger operations get a longer timeout.
+    /// - Parameters:
+    ///   - byteCount: The number of bytes that the operation sends. Larger operations get a longer timeout.
+    ///   - callerDeadline: How long to wait if the link is slow. Background work passes `.distantFuture`.
     package func call<Output: Sendable>(
         sending byteCount: Int = 0,
+        waitingUntil callerDeadline: MonotonicTime,
         _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
         let transferTime = TimeSpan.seconds(1) * byteCount / Self.bytesPerSecondMin
@@ -148,9 +158,10 @@ package final class Tier: Plugin {
             let waiter = OnceContinuation(continuation)
             let id: UInt64? = state.withLock { state in
                 guard state.link.isUp, !state.isStopped else { return nil }
+                let now = ClusterClock.monotonicNow
+                guard !state.link.isSlow || now < callerDeadline else { return nil }
                 state.lastCallID += 1
-                let deadline = ClusterClock.monotonicNow + timeLimit
-                state.calls[state.lastCallID] = Call(deadline: deadline, fail: { waiter.resume(nil) })
+                state.calls[state.lastCallID] = Call(deadline: now + timeLimit, callerDeadline: callerDeadline) { waiter.resume(nil) }
                 return state.lastCallID
             }
             guard let id else {
@@ -175,6 +186,15 @@ package final class Tier: Plugin {
             }
             state.withLock { $0.calls[id]?.task = task }
         }
+    }
+
+    /// Returns the time until which an operation of this cache waits for a slow link. It has passed unless the cache requires the tier.
+    func callerDeadline(for cache: CacheDescriptor?) -> MonotonicTime {
+        guard cache?.requiresTier == true else { return .distantPast }
+        let now = ClusterClock.monotonicNow
+        let callEnd = min(Deadline.limit, now + TimeSpan(cluster.requestTimeout))
+        // A wait ends only at a tick, and a remote caller must then still get the response that says what happened.
+        return max(callEnd - ClusterClock.tickInterval * 2, now + timeout)
     }
 
     /// Wraps a continuation so that it is resumed only once. An operation can complete while a failure is aborting it.
@@ -229,12 +249,13 @@ package final class Tier: Plugin {
         let now = ClusterClock.monotonicNow
         switch state.withLock({ nextStep(&$0, at: now) }) {
         case .timeOut:
-            let isStalled = store.threads == .application && cluster.health.process.recentDelays.pool >= timeout
-            handleFailure(isStalled ? "the application's thread pool is blocked" : "the store did not respond in time")
+            handleFailure(timeoutReason)
             return
         case .connect:
             let task = tasks.start(on: store.threads.executor) { await self.connect() }
             state.withLock { $0.connectingTask = task }
+        case .releaseCallers:
+            releaseCallersOfSlowLink(at: now)
         case .proceed:
             break
         }
@@ -243,6 +264,30 @@ package final class Tier: Plugin {
         ensureWatermarks()
         resendAll()
         flush()
+    }
+
+    private var timeoutReason: String {
+        let isStalled = store.threads == .application && cluster.health.process.recentDelays.pool >= timeout
+        return isStalled ? "the application's thread pool is blocked" : "the store did not respond in time"
+    }
+
+    /// Lets the callers continue whose time is up, but leaves their operations running. A write that has time left waits again.
+    private func releaseCallersOfSlowLink(at now: MonotonicTime) {
+        let (calls, waiters) = state.withLock { state in
+            let calls = state.calls.values.filter { $0.callerDeadline <= now }
+            return (calls, state.outbox.releaseWaiters())
+        }
+        for call in calls {
+            call.fail()
+        }
+        for waiter in waiters {
+            waiter()
+        }
+        guard slowLinkLog.admits() else { return }
+        logger.warning(
+            "Tier is slow; caches that require it, such as sessions, wait for it. Check the server's load, or raise the tier's timeout",
+            metadata: [LogKey.reason.rawValue: "\(timeoutReason)"]
+        )
     }
 
     private func recordContact() {
@@ -255,13 +300,22 @@ package final class Tier: Plugin {
     /// What a tick must do about the connection.
     private enum ConnectionStep {
         case timeOut
+        case releaseCallers
         case connect
         case proceed
     }
 
     private func nextStep(_ state: inout State, at now: MonotonicTime) -> ConnectionStep {
-        if state.calls.values.contains(where: { $0.deadline < now }) {
-            return .timeOut
+        let earliestDeadline = state.calls.values.map(\.deadline).min() ?? .distantFuture
+        let isOverdue = earliestDeadline < now
+        if isOverdue {
+            let isRequired = !state.outbox.protectedCaches.isEmpty
+            let gracePeriod = isRequired ? TimeSpan(cluster.requestTimeout) - timeout : .zero
+            guard now - earliestDeadline <= gracePeriod else { return .timeOut }
+        }
+        state.link.recordResponses(areOverdue: isOverdue, at: now)
+        if state.link.isSlow {
+            return .releaseCallers
         }
         if let since = state.link.connectingSince, now - since > connectTimeout {
             return .timeOut

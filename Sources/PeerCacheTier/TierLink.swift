@@ -21,6 +21,8 @@ struct TierLink: Sendable {
     private var lastOutage: Outage?
     /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
+    /// The last time at which a response was overdue, if the link still counts as slow.
+    private var lastOverdue: MonotonicTime?
 
     static let backoffMin = TimeSpan.milliseconds(100)
     static let backoffMax = TimeSpan.seconds(2)
@@ -28,6 +30,8 @@ struct TierLink: Sendable {
     private static let backoffResetDelay = TimeSpan.seconds(5)
     /// Caps the exponent, so that the backoff cannot overflow. `backoffMax` is reached well before that.
     private static let doublingsMax = 10
+    /// How long the link stays slow after an overdue response. Callers would otherwise wait for each response of a store that is always slow.
+    private static let slowPeriod = TimeSpan.seconds(1)
     /// How long an outage still counts after it has ended.
     private static let outageMemory = TimeSpan.seconds(60)
 
@@ -41,6 +45,20 @@ struct TierLink: Sendable {
 
     /// Whether the peer is running without the store because of an outage. This is false during the first attempt to connect.
     var isUnavailable: Bool { !isUp && !isStarting }
+
+    /// Whether the store is connected, but has recently responded late. Only the caches that require the tier wait for it then.
+    var isSlow: Bool { lastOverdue != nil }
+
+    /// Updates ``isSlow``. A slow link counts as an outage, because writes return without having reached the store.
+    mutating func recordResponses(areOverdue: Bool, at now: MonotonicTime) {
+        if areOverdue {
+            lastOverdue = now
+            lastOutage = Outage(began: outageStart(at: now) ?? now)
+        } else if let lastOverdue, now - lastOverdue >= Self.slowPeriod {
+            self.lastOverdue = nil
+            lastOutage?.ended = now
+        }
+    }
 
     mutating func endStartup() {
         isStarting = false
@@ -83,6 +101,7 @@ struct TierLink: Sendable {
         let fixedDelay = backoff / 2
         let randomDelay = TimeSpan.nanoseconds(Int64(Double(fixedDelay.nanoseconds) * jitter))
         failureCount += 1
+        lastOverdue = nil
         isStarting = false
         phase = .down(retryAt: now + fixedDelay + randomDelay)
     }

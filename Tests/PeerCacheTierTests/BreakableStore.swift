@@ -15,6 +15,7 @@ final class BreakableStore: TierStore {
 
     private struct State {
         var mode = Mode.works
+        var latency = Duration.zero
         var name = "first"
         var reads = 0
         var connects = 0
@@ -26,6 +27,11 @@ final class BreakableStore: TierStore {
 
     func setMode(_ mode: Mode) {
         state.withLock { $0.mode = mode }
+    }
+
+    /// Delays every response.
+    func setLatency(_ latency: Duration) {
+        state.withLock { $0.latency = latency }
     }
 
     /// Evicts a key, as a full server evicts its least recently used keys.
@@ -55,6 +61,10 @@ final class BreakableStore: TierStore {
     var connects: Int { state.withLock { $0.connects } }
 
     private func applyMode() async throws {
+        let latency = state.withLock { $0.latency }
+        if latency > .zero {
+            try await ClusterClock.sleep(for: latency)
+        }
         while true {
             switch state.withLock({ $0.mode }) {
             case .works:

@@ -28,7 +28,8 @@ extension CachePeerConfiguration {
         ///     and verifies the server against the system's root certificates.
         ///   - keepFor: How long the tier keeps values that have no time to live, 1 min...365 days. Defaults to 7 days.
         ///   - timeout: How long a read or write waits before the tier counts as unavailable, 10 ms...10 s. Defaults to 200 ms. The
-        ///     actual wait can be up to 100 ms longer, and longer still for values of several megabytes.
+        ///     actual wait can be up to 100 ms longer, and longer still for values of several megabytes. Caches that require the tier,
+        ///     such as sessions, wait for a slow server until the peer's `requestTimeout`.
         public static func redis(_ url: String, keepFor: Duration = .seconds(604_800), timeout: Duration = .milliseconds(200)) -> Tier {
             redis(url, roots: nil, keepFor: keepFor, timeout: timeout)
         }
