@@ -59,6 +59,7 @@ public struct PeerCachePersistDriver: PersistDriver {
     ///
     /// A request that began before a logout must not restore the session. After you remove a value that has an expiry, calls for that key
     /// with `expires: nil` are therefore ignored. They are ignored until the value would have expired, but for at most ten minutes.
+    /// If the key belongs to a ``logIn(_:user:replacing:expires:)`` that was logged out, calls with an expiry are ignored too.
     /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value uses the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         if let expires {
@@ -109,6 +110,11 @@ extension PeerCachePersistDriver {
     public func logIn(_ session: some Codable & Sendable, user: String, replacing oldID: String?, expires: Duration) async throws -> String
     {
         try await store.begin(session, user: user, replacing: oldID, ttl: expires, prefix: sessionKeyPrefix)
+    }
+
+    /// Returns whether a session is stored under an ID, whatever its type.
+    func hasSession(_ id: String) async throws -> Bool {
+        try await store.entry(sessionKeyPrefix + id) != nil
     }
 
     /// Resets a session's time to live without changing its data, and returns whether the session existed.

@@ -171,6 +171,31 @@ import Testing
         await #expect(throws: PeerCacheError.self) { try await site.send("/logout", .post, [.cookie: "SESSION_ID=\(laptop)"]) }
     }
 
+    @Test func onlyTheCookieOfAMissingSessionIsHidden() async throws {
+        let router = Router()
+        let sessions = PeerCachePersistDriver(peer, name: "sessions", options: .sessions(ttl: .seconds(43_200)))
+
+        router.add(middleware: DeadSessionCookieMiddleware(sessions))
+
+        router.post("echo") { request, _ in
+            let body = try await request.body.collect(upTo: 100)
+            let cookies = ["theme", "SESSION_ID", "SESSION_ID2"].compactMap { request.cookies[$0]?.value }
+            return (cookies + [String(buffer: body)]).joined(separator: " ")
+        }
+        let site = Site(router)
+        func echo(_ id: String) async throws -> String {
+            try await site.send("/echo", .post, [.cookie: "theme=dark; SESSION_ID=\(id);SESSION_ID2=other"], body: "body").body
+        }
+        let id = try await sessions.logIn(User(), user: "42", replacing: nil, expires: .hours(1))
+        #expect(try await echo(id) == "dark \(id) other body")
+        try await sessions.logOutEverywhere(user: "42")
+        #expect(try await echo(id) == "dark other body")
+        #expect(try await echo("chosen; SESSION_ID=twice") == "dark other body")
+
+        await peer.stop()
+        #expect(try await echo(id) == "dark \(id) other body", "a failed read does not show that the session is missing")
+    }
+
     @Test func pageIsCachedUntilItsTagIsInvalidated() async throws {
         let router = Router()
         let pages = ResponseCache(peer, options: .init(ttl: .seconds(60)))

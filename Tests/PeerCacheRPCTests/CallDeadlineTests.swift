@@ -416,7 +416,7 @@ import PeerCacheTestTraits
     @Test func logoutThatSkipsItsMarkerLeavesThePlainKey() async throws {
         let plainRemovals = Lock(0)
         try await withScriptedOwner { request, connection, peer in
-            if request.kind == .remove, request.key.elementsEqual(SessionKeys("id").plain) {
+            if request.kind == .remove, request.key.elementsEqual("id".utf8) {
                 plainRemovals.withLock { $0 += 1 }
                 return false
             }

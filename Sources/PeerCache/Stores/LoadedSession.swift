@@ -1,24 +1,33 @@
+internal import NIOCore
+
 /// A session as a request has found it. Keep it until the request ends, and pass it to ``SessionStore/save(_:over:user:)``.
 public struct LoadedSession<Value: Sendable>: Sendable {
     /// The session's data at the start of the request.
     public let value: Value
     fileprivate let id: RedactedValue<String>
-    fileprivate let remainingTTL: Duration?
+    /// Whether ``SessionStore/logOutEverywhere(user:)`` can end the session.
+    fileprivate let isRevocable: Bool
+    /// Whether the session is to be extended even if its data does not change.
+    fileprivate let isDueForRenewal: Bool
 }
 
 /// Methods for a middleware that reads the session before every request, and saves it afterwards.
 extension SessionStore {
     /// Returns a session, or nil if it is missing, has expired or cannot be decoded as `type`.
     public func load<Value: Decodable & Sendable>(_ id: String, as type: Value.Type = Value.self) async throws -> LoadedSession<Value>? {
-        guard let entry = try await entry(id), let value = entry.decodeIfPossible(as: type) else { return nil }
-        return LoadedSession(value: value, id: RedactedValue(id), remainingTTL: entry.ttl)
+        guard let (json, keys) = try await lookUp(id), let value = json.decodeIfPossible(as: type) else { return nil }
+        let target = renewedTTL(for: keys, remaining: json.ttl)
+        let isDue = target != nil && !SlidingExpiry.isCurrent(remaining: json.ttl, target: target)
+        return LoadedSession(value: value, id: RedactedValue(id), isRevocable: keys.ticket != nil, isDueForRenewal: isDue)
     }
 
     /// Saves what a request has made of its session, so that a slow request can undo neither a login nor a logout.
     ///
     /// * If the session is new or its user has changed, it gets a new ID, as with ``logIn(_:user:replacing:ttl:)``.
-    /// * If only other data has changed, the session is updated and gets the store's ``ttl``.
-    /// * If nothing has changed, the session is extended, unless it still has more than seven eighths of the store's ``ttl``.
+    /// * If only other data has changed, the session is updated and extended.
+    /// * If nothing has changed, the session is extended, unless it still has more than seven eighths of its lifetime.
+    ///
+    /// A session's lifetime is the `ttl` that was passed to `logIn` or `create`, or else the store's ``ttl``. This never shortens a session.
     ///
     /// - Parameters:
     ///   - value: The session's data at the end of the request.
@@ -37,15 +46,18 @@ extension SessionStore {
 
         let id = loaded.id.value
         // A login from an earlier release has no ticket, so `logOutEverywhere` cannot end it. It must at least expire.
-        let mayExtend = currentUser == nil || LoginTicket(endOf: Array(id.utf8)) != nil
+        let mayExtend = currentUser == nil || loaded.isRevocable
         if value != loaded.value {
-            let exists = try await update(id, value, ttl: mayExtend ? ttl : nil)
+            let exists = mayExtend ? try await updateAndExtend(id, value) : try await update(id, value)
             return exists ? id : nil
         }
-        if !mayExtend || SlidingExpiry.isCurrent(remaining: loaded.remainingTTL, target: ttl) {
-            return nil
-        }
+        guard mayExtend, loaded.isDueForRenewal else { return nil }
         let exists = try await extend(id)
         return exists ? id : nil
+    }
+
+    private func updateAndExtend(_ id: String, _ value: some Encodable) async throws -> Bool {
+        let json = try StoredJSON.encode(value)
+        return try await renew(id, for: nil) { _ in json }
     }
 }

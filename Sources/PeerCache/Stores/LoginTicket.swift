@@ -7,8 +7,10 @@ internal import PeerCacheTransport
 struct LoginTicket {
     private static let marker = Array("-pclogin-".utf8)
     /// The length of the user's hash, and that of the generation. Each has 128 bits in hexadecimal.
-    private static let fieldLength = 32
+    static let fieldLength = 32
     private static let digitsPerWord = 16
+    /// The length of a ticket's text.
+    static let length = marker.count + 2 * fieldLength
 
     let userHash: [UInt8]
     let generation: [UInt8]

@@ -1,26 +1,49 @@
 internal import PeerCacheTransport
 
-/// The two cache keys under which a session may be stored.
+/// The cache keys under which a session may be stored, and what its ID says about it.
 ///
-/// New sessions use the hashed key. Earlier versions of PeerCache used the plain key, and their sessions can still be in memory or in the
-/// tier. Such a session stays valid, and the next write with an expiry moves it to the hashed key.
+/// New sessions use the hashed key. An ID also has an alternate key, which reads try next, and which a logout removes too:
+///
+/// * For most IDs, that is the plain ID. Earlier versions of PeerCache used it, and their sessions can still be in memory or in the tier.
+///   Such a session stays valid, and the next write with an expiry moves it to the hashed key.
+/// * For the ID of a login, it is the key of a session that a framework has started under that ID after the login expired. That session
+///   has its own key, because an entry under the hashed key is valid only together with the login's ticket.
 struct SessionKeys {
-    let hashed: [UInt8]
-    let plain: [UInt8]
+    private(set) var hashed: [UInt8]
+    private(set) var alternate: [UInt8]?
     /// The key of the removal marker. The marker is written when a value that has an expiry is removed.
     let removalMarker: [UInt8]
     /// The login that the session belongs to, or nil if it was stored without a user.
-    let ticket: LoginTicket?
+    private(set) var ticket: LoginTicket?
+    /// The time to live with which the session began, or nil if it follows the store's.
+    private(set) var lifetime: Duration?
 
     init(_ id: String) {
-        plain = Array(id.utf8)
+        let plain = Array(id.utf8)
         let hash = Cryptography.sha256(plain)
         // These prefix bytes never occur in UTF-8, so a client cannot pass a hash as a session ID.
         hashed = [0xFF] + hash
         removalMarker = [0xFE] + hash
         ticket = LoginTicket(endOf: plain)
+        alternate = ticket == nil ? plain : [0xFC] + hash
+        let ticketLength = ticket == nil ? 0 : LoginTicket.length
+        lifetime = SessionLifetime(endOf: plain.dropLast(ticketLength))?.duration
     }
 
-    /// The hashed key occurs twice, because a concurrent write may move the value from the plain key to the hashed key.
-    var searchOrder: [[UInt8]] { [hashed, plain, hashed] }
+    /// The keys that remain for this ID once its ticket is invalid. They never lead to the login's data.
+    var afterLogin: SessionKeys {
+        guard ticket != nil, let alternate else { return self }
+        var keys = self
+        keys.hashed = alternate
+        keys.alternate = nil
+        keys.ticket = nil
+        keys.lifetime = nil
+        return keys
+    }
+
+    /// The hashed key occurs twice, because a concurrent write may move the value from the alternate key to the hashed key.
+    var searchOrder: [[UInt8]] {
+        guard let alternate else { return [hashed] }
+        return [hashed, alternate, hashed]
+    }
 }

@@ -19,7 +19,8 @@ internal import PeerCacheEngine
 /// `.peerUnreachable`, so that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws
 /// `.keyTooLong`.
 public struct SessionStore: Sendable {
-    private static let markerTTLMax = Duration.seconds(600)
+    /// How long a request may take without being able to undo a logout.
+    static let requestDurationMax = Duration.seconds(600)
     /// The number of random 64-bit words in a session ID.
     private static let idWordCount = 4
 
@@ -46,10 +47,10 @@ public struct SessionStore: Sendable {
 
     // MARK: Logging in
 
-    /// Stores a new session and returns its ID, which consists of 256 random bits in hexadecimal.
+    /// Stores a new session and returns its ID, which consists of 256 random bits in hexadecimal, followed by `ttl` if you pass one.
     /// - Parameters:
     ///   - value: The session's data.
-    ///   - ttl: The time to live, or nil to use the store's ``ttl``.
+    ///   - ttl: The session's lifetime, which renewals also use, or nil to use the store's ``ttl``.
     public func create(_ value: some Encodable, ttl: Duration? = nil) async throws -> String {
         try await begin(value, user: nil, replacing: nil, ttl: ttl)
     }
@@ -61,7 +62,7 @@ public struct SessionStore: Sendable {
     ///   - value: The session's data.
     ///   - user: Identifies the user, like a primary key. The session's ID contains a hash of it.
     ///   - oldID: The ID that the client has sent, if any. That session is removed.
-    ///   - ttl: The time to live, or nil to use the store's ``ttl``.
+    ///   - ttl: The session's lifetime, which renewals also use, or nil to use the store's ``ttl``.
     public func logIn(_ value: some Encodable, user: String, replacing oldID: String? = nil, ttl: Duration? = nil) async throws -> String {
         try await begin(value, user: user, replacing: oldID, ttl: ttl)
     }
@@ -78,6 +79,9 @@ public struct SessionStore: Sendable {
         let json = try StoredJSON.encode(value)
         var id = SecureRandom.hexadecimalDigits(wordCount: Self.idWordCount)
         if !StoredJSON.expiresImmediately(ttl) {
+            if let ttl {
+                id += SessionLifetime(ttl).text
+            }
             try await withDeadline {
                 if let user {
                     id += try await logins.issueTicket(to: user, validFor: ttl).text
@@ -94,7 +98,7 @@ public struct SessionStore: Sendable {
     /// Stores a session under an ID that the framework has chosen, replacing any existing session.
     ///
     /// Use this only for a login, because it also restores a session that was just removed. To save changes, use ``update(_:_:ttl:)``.
-    /// It does not restore a session that ``logOutEverywhere(user:)`` has ended.
+    /// It ignores the ID of a ``logIn(_:user:replacing:ttl:)`` that was logged out, but accepts that of one that has expired.
     /// - Parameters:
     ///   - id: The session's ID.
     ///   - value: The session's data.
@@ -106,11 +110,11 @@ public struct SessionStore: Sendable {
             return
         }
         try await withKeys(for: id) { keys in
-            guard try await logins.renew(keys.ticket, for: ttl) else { return }
-            let hasPlain = try await hasValue(keys.plain)
+            guard let keys = try await keysForNewSession(keys, ttl: ttl) else { return }
+            let occupiedKey = try await occupiedAlternate(of: keys)
             try await cache.set(keys.hashed, json, ttl: ttl)
-            if hasPlain {
-                try await cache.remove(keys.plain)
+            if let occupiedKey {
+                try await cache.remove(occupiedKey)
             }
         }
     }
@@ -120,9 +124,26 @@ public struct SessionStore: Sendable {
     public func setIfAbsent(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws -> Bool {
         let json = try StoredJSON.encode(value)
         return try await withKeys(for: id) { keys in
-            guard try await !hasValue(keys.plain) else { return false }
+            guard let keys = try await keysForNewSession(keys, ttl: ttl) else { return false }
+            guard try await occupiedAlternate(of: keys) == nil else { return false }
             return try await cache.setIfAbsent(keys.hashed, json, ttl: ttl)
         }
+    }
+
+    /// Returns where to store a session under an ID that a framework has passed, or nil if the ID belongs to a login that was logged out.
+    ///
+    /// Some frameworks keep the ID that the client has sent, even if its session is gone. After an expiry, that write starts a new session.
+    /// After a logout, it may come from a slow request that still has the login's data.
+    private func keysForNewSession(_ keys: SessionKeys, ttl: Duration?) async throws -> SessionKeys? {
+        guard let ticket = keys.ticket else { return keys }
+        guard try await read(keys.removalMarker) == nil else { return nil }
+        if try await logins.renew(ticket, for: ttl) {
+            return keys
+        }
+        // A login that is still stored has not expired. This also detects the logouts of earlier releases, which list no revocations.
+        guard try await read(keys.hashed) == nil else { return nil }
+        guard try await !logins.wasRevoked(ticket) else { return nil }
+        return keys.afterLogin
     }
 
     // MARK: Reading
@@ -134,11 +155,19 @@ public struct SessionStore: Sendable {
 
     /// Returns a session's undecoded data and its remaining time to live, or nil if the session is missing or has expired.
     public func entry(_ id: String) async throws -> StoredJSON? {
+        try await lookUp(id)?.json
+    }
+
+    /// Returns a session and the keys that apply to it.
+    func lookUp(_ id: String) async throws -> (json: StoredJSON, keys: SessionKeys)? {
         guard StoredJSON.isValidKey(id) else { return nil }
-        return try await withKeys(for: id) { keys -> StoredJSON? in
+        return try await withKeys(for: id) { keys in
             guard let entry = try await find(keys) else { return nil }
-            guard try await logins.isValid(keys.ticket) else { return nil }
-            return StoredJSON(entry, in: cache)
+            if try await logins.isValid(keys.ticket) {
+                return (StoredJSON(entry, in: cache), keys)
+            }
+            guard let successor = try await find(keys.afterLogin) else { return nil }
+            return (StoredJSON(successor, in: cache), keys.afterLogin)
         }
     }
 
@@ -163,7 +192,8 @@ public struct SessionStore: Sendable {
     /// request has made, so use it after requests that only read the session.
     /// - Parameters:
     ///   - id: The session's ID.
-    ///   - ttl: The new time to live, or nil to use the store's ``ttl``. Zero or less removes the session.
+    ///   - ttl: The new time to live. Zero or less removes the session. If nil, the session gets the `ttl` that was passed to `logIn` or
+    ///     `create`, or else the store's ``ttl``, unless it has more time left.
     /// - Returns: Whether the session existed.
     @discardableResult
     public func extend(_ id: String, ttl: Duration? = nil) async throws -> Bool {
@@ -173,20 +203,36 @@ public struct SessionStore: Sendable {
     private func replaceData(of id: String, with json: ByteBuffer) async throws -> Bool {
         guard StoredJSON.isValidKey(id) else { return false }
         return try await withKeys(for: id) { keys in
-            guard try await logins.isValid(keys.ticket) else { return false }
+            let keys = try await logins.isValid(keys.ticket) ? keys : keys.afterLogin
             return try await applyIfPresent(to: keys) { _ in .replace(json) }
         }
     }
 
     /// Gives an existing session a new time to live, and the data that `makeData` returns for its current data.
-    private func renew(_ id: String, for ttl: Duration?, makeData: (ByteBuffer) -> ByteBuffer) async throws -> Bool {
+    /// - Parameter ttl: The time to live, or nil for the session's lifetime.
+    func renew(_ id: String, for ttl: Duration?, makeData: (ByteBuffer) -> ByteBuffer) async throws -> Bool {
         guard StoredJSON.isValidKey(id) else { return false }
         return try await withKeys(for: id) { keys in
-            guard try await logins.renew(keys.ticket, for: ttl) else { return false }
-            return try await applyIfPresent(to: keys) { current in
-                StoredJSON.expiresImmediately(ttl) ? .remove : .store(makeData(current), ttl: ttl)
+            let keys = try await logins.renew(keys.ticket, for: ttl ?? keys.lifetime) ? keys : keys.afterLogin
+            return try await applyIfPresent(to: keys) { entry in
+                if StoredJSON.expiresImmediately(ttl) {
+                    return .remove
+                }
+                let data = makeData(entry.value)
+                guard let newTTL = ttl ?? renewedTTL(for: keys, remaining: entry.ttl) else { return .replace(data) }
+                return .store(data, ttl: newTTL)
             }
         }
+    }
+
+    /// Returns the time to live that a request gives a session, or nil if the session keeps its expiry. A request neither shortens a session
+    /// nor removes its expiry.
+    func renewedTTL(for keys: SessionKeys, remaining: Duration?) -> Duration? {
+        guard let lifetime = keys.lifetime ?? ttl else { return nil }
+        if let remaining, remaining > lifetime {
+            return nil
+        }
+        return lifetime
     }
 
     /// Saves data like ``update(_:_:ttl:)``, but also stores it if the ID is unused. This is for frameworks that make the same call to
@@ -203,6 +249,7 @@ public struct SessionStore: Sendable {
             }
             // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
             guard try await read(keys.removalMarker) == nil else { return }
+            guard let keys = try await keysForNewSession(keys, ttl: nil) else { return }
             try await cache.change(keys.hashed) { entry in
                 let change: ByteCache.Change = entry == nil ? .store(json, ttl: nil) : .replace(json)
                 return (change, ())
@@ -221,24 +268,35 @@ public struct SessionStore: Sendable {
         try await withKeys(for: id, logOut)
     }
 
-    /// Ends all sessions that ``logIn(_:user:replacing:ttl:)`` has begun for a user. It takes one write, however many there are.
+    /// Ends all sessions that ``logIn(_:user:replacing:ttl:)`` has begun for a user. It takes two writes, however many there are.
     ///
     /// Instances of releases without this method still accept these sessions until they expire. If this throws, retry it.
     public func logOutEverywhere(user: String) async throws {
-        try await logins.revokeTickets(of: user)
+        try await withDeadline {
+            do {
+                try await Deadline.limit(to: markerDeadline) { try await logins.recordRevocation(for: user) }
+            } catch {
+                markerFailureLog.warn(of: error, in: cache)
+            }
+            try await logins.revokeTickets(of: user)
+        }
+    }
+
+    /// A marker gets only half of a call's remaining time, so that its owner cannot leave the logout without any.
+    private var markerDeadline: MonotonicTime {
+        let now = ClusterClock.monotonicNow
+        return now + (Deadline.limit - now) / 2
     }
 
     private func logOut(_ keys: SessionKeys) async throws {
-        // The marker gets only half of the time, so that its owner cannot leave the logout without any.
-        let now = ClusterClock.monotonicNow
-        let markerDeadline = now + (Deadline.limit - now) / 2
+        let markerDeadline = markerDeadline
         let lifetime = await Deadline.limit(to: markerDeadline) { await markerTTL(for: keys) }
         if let lifetime {
             do {
                 try await Deadline.limit(to: markerDeadline) { try await storeMarker(keys, ttl: lifetime) }
             } catch {
                 // Remove the hashed key without further delay. `writeBack` can restore it until the marker is stored, so the removal is
-                // repeated below, together with that of the plain key.
+                // repeated below, together with that of the alternate key.
                 try await removeSessionBeforeMarker(keys)
                 await retryMarker(keys, ttl: lifetime)
             }
@@ -250,9 +308,9 @@ public struct SessionStore: Sendable {
     private func markerTTL(for keys: SessionKeys) async -> Duration? {
         do {
             guard let remaining = try await find(keys)?.ttl else { return nil }
-            return min(remaining, Self.markerTTLMax)
+            return min(remaining, Self.requestDurationMax)
         } catch {
-            return Self.markerTTLMax
+            return Self.requestDurationMax
         }
     }
 
@@ -279,7 +337,9 @@ public struct SessionStore: Sendable {
 
     private func removeSession(_ keys: SessionKeys) async throws {
         do {
-            try await cache.remove(keys.plain)
+            if let alternate = keys.alternate {
+                try await cache.remove(alternate)
+            }
         } catch let error as PeerCacheError where [.peerUnreachable, .quorumUnavailable, .indeterminate].contains(error.code) {
             // The session is almost always under the hashed key, whose owner may be reachable.
             try await cache.remove(keys.hashed)
@@ -319,13 +379,13 @@ public struct SessionStore: Sendable {
     }
 
     /// Atomically changes the key that has the session. Returns false if neither key has it.
-    private func applyIfPresent(to keys: SessionKeys, _ makeChange: (ByteBuffer) -> ByteCache.Change) async throws -> Bool {
+    private func applyIfPresent(to keys: SessionKeys, _ makeChange: (ByteCache.Entry) -> ByteCache.Change) async throws -> Bool {
         for key in keys.searchOrder {
             let isPresent = try await cache.change(key) { entry in
                 guard let entry else {
                     return (.keep, false)
                 }
-                return (makeChange(entry.value), true)
+                return (makeChange(entry), true)
             }
             if isPresent {
                 return true
@@ -334,15 +394,16 @@ public struct SessionStore: Sendable {
         return false
     }
 
-    /// Returns whether `key` has a value. A write to the hashed key uses this to check the plain key, which
-    /// almost never has a value. If no replica responds, this therefore returns false and lets the write proceed.
-    private func hasValue(_ key: [UInt8]) async throws -> Bool {
+    /// Returns the alternate key if it has a value. A write to the hashed key checks this, but that key almost never has one. If no replica
+    /// responds, this therefore returns nil and lets the write proceed.
+    private func occupiedAlternate(of keys: SessionKeys) async throws -> [UInt8]? {
+        guard let alternate = keys.alternate else { return nil }
         do {
-            return try await read(key) != nil
+            return try await read(alternate) == nil ? nil : alternate
         } catch let error as PeerCacheError where error.underlying is SlowOwnerError {
             throw error
         } catch let error as PeerCacheError where error.code == .peerUnreachable {
-            return false
+            return nil
         }
     }
 

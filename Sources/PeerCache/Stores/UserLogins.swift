@@ -5,11 +5,19 @@ internal import NIOCore
 /// The record holds a random generation, and a session is valid only while its ``LoginTicket`` has the same one. If a record is evicted or
 /// lost, the user is therefore logged out. With a list of sessions or of revocations, such a loss would silently undo or prevent a logout.
 /// A record must outlive its sessions, so every write that sets a session's expiry renews the record first.
+///
+/// A missing record does not tell whether a login has expired or was ended, and only an expired login's ID may be used for a new session.
+/// A logout therefore also adds its generation to a list. No session's validity depends on that list.
 struct UserLogins: Sendable {
-    /// This byte never occurs in UTF-8, and differs from the prefixes in ``SessionKeys``.
+    /// These bytes never occur in UTF-8, and differ from the prefixes in ``SessionKeys``.
     private static let keyPrefix: UInt8 = 0xFD
+    private static let revocationsKeyPrefix: UInt8 = 0xFB
     /// A record gets up to this much more time than its session needs, so that most renewals need no write.
     private static let marginMax = Duration.hours(24)
+    /// How many of a user's revoked generations are listed.
+    private static let revocationCountMax = 16
+    /// How long a user's revoked generations stay listed. Browsers limit the lifetime of a cookie to about this long.
+    private static let revocationsTTL = Duration.hours(400 * 24)
 
     let cache: ByteCache
 
@@ -49,21 +57,55 @@ struct UserLogins: Sendable {
         try await cache.remove(Self.key(for: LoginTicket.hash(of: user)))
     }
 
+    /// Lists the user's current generation as revoked, if there is one. Call this before ``revokeTickets(of:)``.
+    func recordRevocation(for user: String) async throws {
+        let userHash = LoginTicket.hash(of: user)
+        guard let record = try await cache.get(Self.key(for: userHash), othersMayLoad: false) else { return }
+        try await cache.change(Self.revocationsKey(for: userHash)) { list in
+            let earlier = list.map { Array($0.value.readableBytesView) } ?? []
+            let generations = earlier + record.value.readableBytesView
+            let latest = generations.suffix(Self.revocationCountMax * LoginTicket.fieldLength)
+            return (.store(ByteBuffer(bytes: latest), ttl: Self.revocationsTTL), ())
+        }
+    }
+
+    /// Returns whether the ticket's generation is listed as revoked.
+    func wasRevoked(_ ticket: LoginTicket) async throws -> Bool {
+        guard var list = try await cache.get(Self.revocationsKey(for: ticket.userHash), othersMayLoad: false)?.value else { return false }
+        while let generation = list.readBytes(length: LoginTicket.fieldLength) {
+            if generation == ticket.generation {
+                return true
+            }
+        }
+        return false
+    }
+
     /// Never shortens a record's lifetime, because another session of the user may need it for longer.
     private func renewal(of record: ByteCache.Entry, for sessionTTL: Duration?) -> ByteCache.Change {
         guard let remaining = record.ttl else { return .keep }
-        if let needed = sessionTTL ?? cache.defaultTTL, remaining > needed {
+        if let needed = neededTTL(for: sessionTTL), remaining > needed {
             return .keep
         }
         return .store(record.value, ttl: recordTTL(for: sessionTTL))
     }
 
+    /// A slow request can write a login back after it has expired. The ticket must still be valid then, because the login would otherwise
+    /// be stored as a new session, which no logout of its user ends.
+    private func neededTTL(for sessionTTL: Duration?) -> Duration? {
+        guard let ttl = sessionTTL ?? cache.defaultTTL else { return nil }
+        return max(ttl, .zero) + SessionStore.requestDurationMax
+    }
+
     private func recordTTL(for sessionTTL: Duration?) -> Duration? {
-        guard let needed = sessionTTL ?? cache.defaultTTL else { return nil }
+        guard let needed = neededTTL(for: sessionTTL) else { return nil }
         return needed + min(needed, Self.marginMax)
     }
 
     private static func key(for userHash: [UInt8]) -> [UInt8] {
         [keyPrefix] + userHash
+    }
+
+    private static func revocationsKey(for userHash: [UInt8]) -> [UInt8] {
+        [revocationsKeyPrefix] + userHash
     }
 }

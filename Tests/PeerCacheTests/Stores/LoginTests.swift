@@ -147,6 +147,162 @@ import Testing
         #expect(try await store.get(id) == "Ada")
     }
 
+    /// Makes one request that reads the session, in each of the ways that keep it alive.
+    private func use(_ id: String, by request: SessionRequest, in store: SessionStore) async throws {
+        guard request != .extend else {
+            try await store.extend(id)
+            return
+        }
+        let loaded = try #require(try await store.load(id, as: Int.self))
+        let value = request == .saveChanged ? loaded.value + 1 : loaded.value
+        _ = try await store.save(value, over: loaded) { _ in "7" }
+    }
+
+    enum SessionRequest: CaseIterable {
+        case extend
+        case saveUnchanged
+        case saveChanged
+    }
+
+    @Test(arguments: SessionRequest.allCases, [Duration.seconds(60), .hours(720)])
+    func loginKeepsItsOwnLifetime(request: SessionRequest, lifetime: Duration) async throws {
+        try await withStores { first, second, cluster in
+            let id = try await first.logIn(0, user: "7", ttl: lifetime)
+            try await use(id, by: request, in: second)
+            for _ in 0..<4 {
+                cluster.clock.advance(by: lifetime * 0.75)
+                try await use(id, by: request, in: second)
+            }
+            cluster.clock.advance(by: lifetime + .seconds(5))
+            #expect(try await first.entry(id) == nil)
+        }
+    }
+
+    @Test func guestSessionKeepsItsOwnLifetime() async throws {
+        try await withStores { first, second, cluster in
+            let browser = Browser()
+            browser.cookie = try await first.create(["state": "1"], ttl: .seconds(60))
+            cluster.clock.advance(by: .seconds(50))
+            try await browser.request(second) { $0["state"] = "2" }
+            cluster.clock.advance(by: .seconds(50))
+            #expect(try await browser.request(second) == ["state": "2"])
+            cluster.clock.advance(by: .seconds(65))
+            #expect(try await browser.request(second).isEmpty)
+        }
+    }
+
+    /// The ID of such a session names no lifetime, like that of a long login from an earlier release.
+    @Test(arguments: SessionRequest.allCases) func requestDoesNotShortenAnExtendedSession(request: SessionRequest) async throws {
+        try await withStores { first, second, cluster in
+            let id = try await first.logIn(0, user: "7")
+            try await first.extend(id, ttl: .hours(720))
+            try await use(id, by: request, in: second)
+            cluster.clock.advance(by: .hours(719))
+            #expect(try await first.get(id) == (request == .saveChanged ? 1 : 0))
+        }
+    }
+
+    @Test(arguments: SessionRequest.allCases) func storeWithoutATTLDoesNotRemoveAnExpiry(request: SessionRequest) async throws {
+        let clock = ManualClock()
+        let store = SessionStore(try CachePeer.alone(clock: clock), options: .cacheOnly())
+        let id = try await store.logIn(0, user: "7")
+        try await store.extend(id, ttl: .seconds(60))
+        try await use(id, by: request, in: store)
+        clock.advance(by: .seconds(65))
+        #expect(try await store.entry(id) == nil)
+    }
+
+    // MARK: Cookies of ended logins
+
+    /// The calls with which a framework stores a session under the ID that the client has sent.
+    enum NewSession: CaseIterable {
+        case set
+        case setIfAbsent
+        case writeBack
+
+        func store(_ value: String, under id: String, in store: SessionStore) async throws {
+            switch self {
+            case .set:
+                try await store.set(id, value, ttl: .seconds(600))
+            case .setIfAbsent:
+                _ = try await store.setIfAbsent(id, value)
+            case .writeBack:
+                try await store.writeBack(id, value)
+            }
+        }
+    }
+
+    /// The user's record outlives the login, so the ages cover a record that has much time left, little time, and none.
+    @Test(arguments: NewSession.allCases, [700, 1_100, 1_700, 100_000])
+    func expiredLoginsIDCanHoldANewSession(call: NewSession, age: Int) async throws {
+        try await withStores { first, second, cluster in
+            let id = try await first.logIn("Ada", user: "7")
+            cluster.clock.advance(by: .seconds(age))
+            try await call.store("cart", under: id, in: second)
+            cluster.clock.advance(by: .seconds(500))
+            #expect(try await first.get(id) == "cart")
+
+            // The user logs in on another device.
+            _ = try await first.logIn("Ada", user: "7")
+            try await first.writeBack(id, "larger cart")
+            #expect(try await second.get(id) == "larger cart")
+            #expect(try await first.update(id, "full cart"))
+            #expect(try await first.extend(id))
+            cluster.clock.advance(by: .seconds(500))
+            #expect(try await second.get(id) == "full cart")
+
+            try await first.remove(id)
+            try await second.writeBack(id, "slow request")
+            #expect(try await second.entry(id) == nil)
+        }
+    }
+
+    @Test(arguments: NewSession.allCases) func loggedOutIDStaysUnusableAfterItsExpiry(call: NewSession) async throws {
+        try await withStores { first, second, cluster in
+            var ids: [String] = []
+            for _ in 0..<3 {
+                ids.append(try await first.logIn("Ada", user: "7"))
+                try await first.logOutEverywhere(user: "7")
+            }
+            for hours in [0, 1, 8_000] {
+                cluster.clock.advance(by: .hours(hours))
+                for id in ids {
+                    try await call.store("Ada", under: id, in: second)
+                    #expect(try await first.entry(id) == nil)
+                }
+            }
+        }
+    }
+
+    @Test(arguments: NewSession.allCases) func slowRequestCannotRestoreARemovedLogin(call: NewSession) async throws {
+        try await withStores { first, second, _ in
+            let id = try await first.logIn("Ada", user: "7")
+            try await first.remove(id)
+            try await call.store("Ada", under: id, in: second)
+            #expect(try await first.entry(id) == nil)
+        }
+    }
+
+    /// An earlier release logs a user out by removing only the record.
+    @Test(arguments: NewSession.allCases) func loginThatAnEarlierReleaseEndedStaysEnded(call: NewSession) async throws {
+        try await withStores { first, second, cluster in
+            let id = try await first.logIn("Ada", user: "7")
+            try await ByteCache(cluster.peers[1], "sessions").remove(recordKey(of: "7"))
+            try await call.store("Ada", under: id, in: second)
+            #expect(try await first.entry(id) == nil)
+        }
+    }
+
+    @Test func loginThatIsWrittenBackAfterItsExpiryCanStillBeEnded() async throws {
+        try await withStores { first, second, cluster in
+            let id = try await first.logIn("Ada", user: "7", ttl: .seconds(10))
+            cluster.clock.advance(by: .seconds(300))
+            try await second.writeBack(id, "Ada")
+            try await first.logOutEverywhere(user: "7")
+            #expect(try await second.entry(id) == nil)
+        }
+    }
+
     // MARK: Logging out everywhere
 
     @Test(arguments: [1, 2]) func logOutEverywhereEndsOnlyTheUsersEarlierSessions(count: Int) async throws {

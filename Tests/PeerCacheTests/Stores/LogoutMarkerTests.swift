@@ -56,7 +56,7 @@ import Testing
         try await withCluster(of: 1, configure: { $0.requestTimeout = .seconds(1) }) { peers in
             let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
             let id = try await sessions.create("Ada")
-            let unblock = try await blockWrites(of: SessionKeys(id).plain, on: peers[0])
+            let unblock = try await blockWrites(of: Array(id.utf8), on: peers[0])
 
             try await expectError(.indeterminate) { try await sessions.remove(id) }
             unblock()
@@ -70,7 +70,7 @@ import Testing
             let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
             let id = try await sessions.create("Ada")
             let unblockMarker = try await blockWrites(of: SessionKeys(id).removalMarker, on: peers[0])
-            let unblockPlainKey = try await blockWrites(of: SessionKeys(id).plain, on: peers[0])
+            let unblockPlainKey = try await blockWrites(of: Array(id.utf8), on: peers[0])
 
             async let logout = expectError(.indeterminate) { try await sessions.remove(id) }
             try await ClusterClock.sleep(for: .milliseconds(900))
