@@ -186,11 +186,7 @@ import PeerCacheTestTraits
         ) { peers in
             let localOnly = peers[0].cache("strict", key: Int.self, value: String.self, options: options)
             await #expect(throws: PeerCacheError.self) { try await localOnly.set(1, "x") }
-            do {
-                _ = try await localOnly.get(1)
-            } catch let error as PeerCacheError {
-                #expect(error.code == .quorumUnavailable)
-            }
+            try await expectError(.quorumUnavailable) { _ = try await localOnly.get(1) }
             source.rows.withLock { $0[2] = "row" }
             let loading = peers[0].cache("loading", key: Int.self, value: String.self, options: options) { source.load($0) }
             #expect(try await loading.get(2) == "row")

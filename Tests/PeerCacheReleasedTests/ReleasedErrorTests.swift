@@ -76,6 +76,7 @@ import PeerCacheTestTraits
             let refusing = ValueCodec<Int>(name: "refuses", encode: { _ in throw NoDatabase() }, decode: { _ in 0 })
             do {
                 try await peer.cache("refused", key: Int.self, value: Int.self, codec: refusing).set(1, 1)
+                Issue.record("expected the error encodingFailed")
             } catch let error
                 as PeerCacheError
             {

@@ -255,17 +255,21 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func shutDownEventLoopGroupIsRejected() async throws {
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-        try await group.shutdownGracefully()
-        let peer = try CachePeer(
-            configuration: testConfiguration {
-                $0.admin = .init(port: 0)
-                $0.eventLoopGroup = group
-            }
-        )
-        let error = try await expectError(.invalidConfiguration) { try await peer.run() }
-        #expect(error?.message.contains("eventLoopGroup") == true)
+    /// This misuses NIO on purpose, so it runs in its own process. NIO's complaint in the main process is then always a bug.
+    @Test func shutDownEventLoopGroupIsRejected() async {
+        await #expect(processExitsWith: .success) {
+            unsetenv("SWIFTNIO_STRICT")
+            let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+            try await group.shutdownGracefully()
+            let peer = try CachePeer(
+                configuration: testConfiguration {
+                    $0.admin = .init(port: 0)
+                    $0.eventLoopGroup = group
+                }
+            )
+            let error = try await expectError(.invalidConfiguration) { try await peer.run() }
+            #expect(error?.message.contains("eventLoopGroup") == true)
+        }
     }
 
     @Test func peersThatReportNoStatusAreStillListed() async throws {

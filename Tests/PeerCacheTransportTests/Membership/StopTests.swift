@@ -36,11 +36,15 @@ import Testing
         try await group.shutdownGracefully()
     }
 
-    @Test func stopReturnsAndStartThrowsAfterEventLoopShutdown() async throws {
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
-        let bench = try await TransportFixture { $0.group = group }
-        try await group.shutdownGracefully()
-        await bench.stop()
-        await #expect(throws: EventLoopShutDownError.self) { try await TransportFixture { $0.group = group } }
+    /// This misuses NIO on purpose, so it runs in its own process. NIO's complaint in the main process is then always a bug.
+    @Test func stopReturnsAndStartThrowsAfterEventLoopShutdown() async {
+        await #expect(processExitsWith: .success) {
+            unsetenv("SWIFTNIO_STRICT")
+            let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
+            let bench = try await TransportFixture { $0.group = group }
+            try await group.shutdownGracefully()
+            await bench.stop()
+            await #expect(throws: EventLoopShutDownError.self) { try await TransportFixture { $0.group = group } }
+        }
     }
 }
