@@ -39,6 +39,12 @@ extension CachePeerConfiguration {
         )
     }
 
+    /// Returns whether the variables choose a role. `environment` defaults to that of this process.
+    static func setsRole(environment: [String: String]?, logger: Logger) -> Bool {
+        let settings = Settings(environment: environment ?? ProcessInfo.processInfo.environment, logger: logger)
+        return settings.text("role") != nil
+    }
+
     init(cluster: String, environment: [String: String], logger: Logger, isReleaseBuild: Bool) throws(PeerCacheError) {
         let settings = Settings(environment: environment, logger: logger)
         settings.warnOfUnknownVariables(in: environment)

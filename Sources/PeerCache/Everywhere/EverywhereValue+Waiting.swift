@@ -55,7 +55,8 @@ extension EverywhereValue {
             throw failure
         }
         guard !cluster.isObserver else {
-            throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
+            let message = "An observer cannot reload an everywhere value. Call reload() on a member, or set the peer's `role` to `.peer`."
+            throw PeerCacheError(.invalidConfiguration, message)
         }
         try await cluster.lifecycle.waitUntilStarted()
         // A value from another instance may replace our result even though it was loaded earlier, because that instance's clock may be

@@ -4,13 +4,14 @@ extension CacheProcess {
         /// The peer has the configured role, which is normally that of a member, and the added services run.
         case server
         /// A short-lived program, such as a migration. The peer is an observer, so it can read and invalidate the servers' caches. It
-        /// stores no values, opens no port and runs no service.
+        /// stores no values, opens no port and runs no service. If you set the peer's `role`, that role applies instead.
         case command
         /// The peer shares nothing, uses no network and runs no service. It is usable without a start, and stops immediately.
         case test
 
         /// Returns ``test`` in the test runners of SwiftPM and Xcode. Otherwise, returns ``command`` if the first argument after the
-        /// program's name is neither an option nor `serverCommand`, and ``server`` in all other cases.
+        /// program's name is neither an option nor `serverCommand`, or if the arguments ask for help or the version. Returns ``server`` in
+        /// all other cases.
         /// - Parameters:
         ///   - arguments: The program's name and arguments. Pass them only if the program has subcommands.
         ///   - serverCommand: The subcommand that runs the server.
@@ -22,6 +23,8 @@ extension CacheProcess {
             let command = arguments.dropFirst().first ?? serverCommand
             if Executable.isTestRunner(executable) {
                 self = .test
+            } else if Self.asksForHelp(arguments) {
+                self = .command
             } else if command == serverCommand || command.hasPrefix("-") {
                 self = .server
             } else {
@@ -29,17 +32,21 @@ extension CacheProcess {
             }
         }
 
+        private static func asksForHelp(_ arguments: [String]) -> Bool {
+            // If a value follows them, these options mean something else, as in `-h 0.0.0.0`.
+            arguments.contains("--help") || arguments.last == "-h" || arguments.last == "--version"
+        }
+
         /// Resets the settings that are meant for a server.
         func restrict(_ configuration: inout CachePeerConfiguration) {
             guard self != .server else { return }
             configuration.runsServices = false
             configuration.admin = nil
-            if self == .command {
-                configuration.role = .observer
+            if self == .test {
+                Self.isolate(&configuration)
+            } else if configuration.role == .observer {
                 // No peer sends requests to an observer.
                 configuration.leaveGrace = .zero
-            } else {
-                Self.isolate(&configuration)
             }
         }
 

@@ -52,6 +52,7 @@ public final class CacheProcess: Sendable {
     ///   - environment: The variables to read. Defaults to the environment of this process.
     ///   - logger: The peer's logger.
     ///   - configure: Modifies the configuration. A command or a test then resets the settings that do not fit its ``Mode``.
+    ///     A command keeps a role that this closure or `PEERCACHE_ROLE` has set.
     /// - Throws: `.invalidConfiguration` if a variable or a setting is invalid.
     public init(
         cluster: String,
@@ -64,6 +65,9 @@ public final class CacheProcess: Sendable {
         configuration.logger = logger
         if mode != .test {
             configuration = try .fromEnvironment(cluster: cluster, environment: environment, logger: logger)
+        }
+        if mode == .command, !CachePeerConfiguration.setsRole(environment: environment, logger: logger) {
+            configuration.role = .observer
         }
         configure(&configuration)
         mode.restrict(&configuration)

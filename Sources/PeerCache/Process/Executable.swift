@@ -10,6 +10,8 @@ internal import FoundationEssentials
 enum Executable {
     /// The endings of the names of SwiftPM's test programs, and of the programs that load test bundles on macOS.
     private static let testRunnerSuffixes = [".xctest", "Tests-test-runner", "/xctest", "/swiftpm-testing-helper"]
+    /// Swift Build names a test target's program by appending this to the target's name.
+    private static let targetRunnerSuffix = "-test-runner"
 
     /// The path of this process's executable, or an empty string if it is unknown.
     static var currentPath: String {
@@ -21,7 +23,7 @@ enum Executable {
         return path ?? ""
     }
 
-    /// A hash of the executable's file for ``CacheOptions/Version/build``, computed at the first use. If the file cannot be read, this
+    /// Identifies the build for ``CacheOptions/Version/build``, and is computed at the first use. If the executable cannot be read, this
     /// process shares its values with no other, because it could not tell a different build from its own.
     static let identity: String = {
         #if canImport(Darwin)
@@ -30,14 +32,27 @@ enum Executable {
         // This is the running file even if a deploy has replaced the one at its path.
         let path = "/proc/self/exe"
         #endif
-        guard let contents = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
-            return UUID().uuidString
-        }
-        let hash = contents.withUnsafeBytes { publicHash($0) }
-        return String(hash, radix: 16)
+        return identity(ofFileAt: path) ?? UUID().uuidString
     }()
 
+    /// Returns the file's build ID, or else a hash of its contents. The file is mapped, so finding a build ID reads only the first pages.
+    static func identity(ofFileAt path: String) -> String? {
+        guard let contents = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else { return nil }
+        return contents.withUnsafeBytes { file in
+            BuildID.find(in: file)?.hexadecimalDigits ?? String(publicHash(file), radix: 16)
+        }
+    }
+
     static func isTestRunner(_ path: String) -> Bool {
-        testRunnerSuffixes.contains { path.hasSuffix($0) }
+        testRunnerSuffixes.contains { path.hasSuffix($0) } || isRunnerOfTarget(path)
+    }
+
+    /// An application may have a name such as `load-test-runner`, and must then join its cluster. A test target differs from it by a
+    /// capitalized name, or by the library of tests beside its runner.
+    private static func isRunnerOfTarget(_ path: String) -> Bool {
+        guard path.hasSuffix(targetRunnerSuffix) else { return false }
+        let targetPath = path.dropLast(targetRunnerSuffix.count)
+        let isCapitalized = targetPath.split(separator: "/").last?.first?.isUppercase == true
+        return isCapitalized || FileManager.default.fileExists(atPath: "\(targetPath).so")
     }
 }

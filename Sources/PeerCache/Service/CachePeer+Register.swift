@@ -114,12 +114,15 @@ extension CachePeer {
     /// Logs the options that are valid, but have no effect or an effect that the user may not expect.
     private func logSurprisingOptions(_ options: CacheOptions, of cache: UntypedCache, types: CacheTypes, loader: ErasedLoader?) {
         let name = cache.name
-        if options.audit != .off, cluster.isObserver {
+        // A command runs the set-up of its servers, and they do the audits.
+        let isCommand = cluster.isObserver && !configuration.runsServices
+        let expectsAudits = options.audit != .off && !isCommand
+        if expectsAudits, cluster.isObserver {
             logger.warning(
                 "Cache is not audited on this peer, because an observer owns no keys; register the loader and `audit` on the members",
                 metadata: [LogKey.cache.rawValue: "\(name)"]
             )
-        } else if options.audit != .off, loader == nil {
+        } else if expectsAudits, loader == nil {
             logger.warning(
                 "Cache is not audited on this peer, because it has no loader here; register a loader, or remove `audit`",
                 metadata: [LogKey.cache.rawValue: "\(name)"]

@@ -20,6 +20,7 @@ public struct MessageChannel<Message: Sendable>: Sendable {
     ///   message then. True does not confirm delivery.
     @discardableResult
     public func publish(_ message: Message, to topic: some CacheKey) async -> Bool {
+        warnIfDisabled()
         // If the peer cannot start, the hub still numbers the message, so that other instances learn of the loss if they connect later.
         let isRunning = (try? await peer.cluster.lifecycle.waitUntilStarted()) != nil
         let payload = isRunning ? encode(message) : nil
@@ -36,8 +37,17 @@ public struct MessageChannel<Message: Sendable>: Sendable {
     ///   - bufferSize: How many unread messages to keep, at least 1. The buffer also holds at most 4 MiB. If it overflows, the oldest
     ///     messages are replaced by `.missed`.
     public func subscribe(to topic: some CacheKey, bufferSize: Int = 1024) -> ChannelSubscription<Message> {
+        warnIfDisabled()
         let subscriber = Subscriber(to: Self.bytes(of: topic), of: hub, on: peer, countMax: max(1, bufferSize))
         return ChannelSubscription(subscriber, codec: codec)
+    }
+
+    private func warnIfDisabled() {
+        guard peer.cluster.isObserver else { return }
+        hub.warn(
+            "Channel is disabled, because an observer is not connected to all instances; to use it, set the peer's `role` to `.peer`",
+            reason: "this peer is an observer, which is the default in a command"
+        )
     }
 
     private func encode(_ message: Message) -> [UInt8]? {
@@ -71,7 +81,7 @@ extension CachePeer {
     /// Creates a channel whose messages are encoded by `codec`. Channels with the same name are connected across the cluster.
     ///
     /// If the name is invalid, the error is logged, and a later `run()` throws `.invalidConfiguration`. If this peer is an observer, a
-    /// warning is logged. In both cases the channel publishes nothing, and its subscriptions end without any event.
+    /// warning is logged when the channel is used. In both cases the channel publishes nothing, and its subscriptions are empty.
     ///
     /// - Parameters:
     ///   - name: The name of the channel, 1...100 bytes of UTF-8. A channel is never removed, so use topics for names that come and go.
@@ -79,12 +89,6 @@ extension CachePeer {
     ///   - codec: Encodes the messages. A subscriber that cannot decode a message receives `.missed`.
     public func channel<Message: Sendable>(_ name: String, message: Message.Type, codec: ValueCodec<Message>) -> MessageChannel<Message> {
         // An observer is not an error, because commands such as migrations run the application's whole set-up on one.
-        if cluster.isObserver {
-            logger.warning(
-                "Channel is disabled, because an observer is not connected to all instances; to use it, set the peer's `role` to `.peer`",
-                metadata: [LogKey.name.rawValue: "\(name)"]
-            )
-        }
         let isValid = validate("channel", named: name, problem: nil)
         guard isValid, !cluster.isObserver else {
             return MessageChannel(peer: self, hub: ChannelHub(name: name, cluster: cluster, isClosed: true), codec: codec)

@@ -1,3 +1,4 @@
+import Foundation
 import Logging
 import PeerCacheCoordination
 import PeerCacheEngine
@@ -62,6 +63,28 @@ import Testing
         #expect(mode("/src/.build/debug/AppPackageTests.xctest", ["App", "Suite/test"]) == .test)
         #expect(mode("/usr/libexec/swift/pm/swiftpm-testing-helper", []) == .test)
         #expect(mode("/Library/Xcode/Agents/xctest", []) == .test)
+    }
+
+    @Test func askingForHelpIsACommand() {
+        func mode(_ arguments: String...) -> CacheProcess.Mode {
+            CacheProcess.Mode(executable: "/app/App", arguments: ["App"] + arguments, serverCommand: "serve")
+        }
+        #expect(mode("--help") == .command)
+        #expect(mode("serve", "--help", "--port", "8080") == .command)
+        #expect(mode("-h") == .command)
+        #expect(mode("--version") == .command)
+        #expect(mode("-h", "0.0.0.0") == .server, "Hummingbird's template uses -h for the hostname")
+    }
+
+    @Test func testRunnerOfAnyTargetIsATest() throws {
+        #expect(Executable.isTestRunner("/src/.build/out/Products/Debug-linux/AppSpecs-test-runner"))
+
+        let directory = FileManager.default.temporaryDirectory.appending(path: "runner-\(UUID())")
+        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(at: directory) }
+        try Data().write(to: directory.appending(path: "specs.so"))
+        #expect(Executable.isTestRunner("\(directory.path)/specs-test-runner"))
+        #expect(!Executable.isTestRunner("\(directory.path)/load-test-runner"))
     }
 
     // MARK: Tests
@@ -147,6 +170,60 @@ import Testing
             try await served.expect(1, "new")
         }
         #expect(warnings == [])
+    }
+
+    @Test(arguments: [false, true]) func commandWithTheRoleOfAPeerCanPublishAndReload(isRoleInEnvironment: Bool) async throws {
+        let flag = Lock(1)
+        func flags(_ process: CacheProcess) -> Everywhere<Int> {
+            process.peer.everywhere("flags", initially: 0, refreshEvery: .hours(1)) { flag.withLock { $0 } }
+        }
+        try await withServer { server in
+            let serversFlags = flags(server)
+            try await serversFlags.waitUntilLoaded()
+            let subscription = server.peer.channel("jobs", message: Int.self).subscribe(to: "done")
+
+            let environment = isRoleInEnvironment ? ["PEERCACHE_ROLE": "peer"] : [:]
+            let worker = try CacheProcess(cluster: "shop", mode: .command, environment: environment, logger: log.logger) { configuration in
+                configuration.eventLoopGroup = testEventLoopGroup()
+                if !isRoleInEnvironment {
+                    configuration.role = .peer
+                }
+            }
+            let jobs = worker.peer.channel("jobs", message: Int.self)
+            let workersFlags = flags(worker)
+            worker.add(ClosureService { Issue.record("the service has run") })
+            try await worker.start()
+            try #require(await jobs.publish(7, to: "done"))
+            flag.withLock { $0 = 2 }
+            try await workersFlags.reload()
+            await worker.stop()
+
+            #expect(serversFlags.value == 2)
+            #expect(await subscription.first { _ in true } == .message(7))
+        }
+        #expect(warnings == [])
+    }
+
+    @Test(arguments: [false, true]) func commandWarnsOnlyAboutAChannelThatItUses(subscribes: Bool) async throws {
+        try await withServer { _ in
+            let command = try makeProcess(.command)
+            let jobs = command.peer.channel("jobs", message: Int.self)
+            var options = CacheOptions()
+            options.audit = .every(.seconds(10))
+            _ = command.peer.cache("audited", key: Int.self, value: Int.self, options: options) { $0 }
+            try await command.start()
+            #expect(warnings == [])
+
+            for _ in 0..<3 {
+                if subscribes {
+                    _ = jobs.subscribe(to: "done")
+                } else {
+                    await jobs.publish(1, to: "done")
+                }
+            }
+            #expect(warnings.count { $0.contains("`role`") } == 1)
+            await command.stop()
+        }
     }
 
     @Test func commandWithoutAServerStopsPromptly() async throws {
