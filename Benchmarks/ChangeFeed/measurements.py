@@ -16,6 +16,7 @@ from pathlib import Path
 from catalog import NEAR_SECONDS, RAISE_PRICES, triggers_sql
 from instance import Instance
 from postgres import Session
+from scratch import migrated_database
 from service import STORE_MEBIBYTES, Service
 from waiting import Failure, expect, wait_until
 
@@ -43,6 +44,19 @@ def report_latencies(load: str, seconds: list[float]) -> None:
     ordered = sorted(seconds)
     figures = [f"{1000 * ordered[math.ceil(share * len(ordered)) - 1]:,.0f}" for share in (0.5, 0.99, 1)]
     report(load, "commit until all are fresh: p50 / p99 / max", f"{' / '.join(figures)} ms ({len(ordered)} samples)")
+
+
+def time_bulk_update(session: Session, table: str, assignment: str = "price = price + 1") -> float:
+    start = time.monotonic()
+    session.execute(f"UPDATE {table} SET {assignment} WHERE id BETWEEN 1 AND {BULK_ROWS}")
+    return time.monotonic() - start
+
+
+def report_slowdown(load: str, untracked: list[float], tracked: list[float]) -> None:
+    without, with_trigger = statistics.median(untracked), statistics.median(tracked)
+    slowdown = with_trigger / without
+    report(load, "duration without / with the trigger", f"{without:.2f} / {with_trigger:.2f} s ({slowdown:.2f} times)")
+    expect(slowdown <= BULK_SLOWDOWN_MAX, f"The trigger made the update more than {BULK_SLOWDOWN_MAX} times slower.")
 
 
 def resident_mebibytes(instance: Instance) -> float:
@@ -108,15 +122,28 @@ class Benchmark:
         load = f"one `UPDATE` of {BULK_ROWS:,} rows"
         untracked, tracked, delays = [], [], []
         for _ in range(BULK_ROUNDS):
-            untracked.append(self._time_bulk_update("untracked.products"))
-            tracked.append(self._time_bulk_update("products"))
+            untracked.append(time_bulk_update(self._session, "untracked.products"))
+            tracked.append(time_bulk_update(self._session, "products"))
             delays.append(self._probe())
-        without, with_trigger = statistics.median(untracked), statistics.median(tracked)
-        slowdown = with_trigger / without
-        report(load, "duration without / with the trigger", f"{without:.2f} / {with_trigger:.2f} s ({slowdown:.2f} times)")
+        report_slowdown(load, untracked, tracked)
         report(load, "the next change: commit until all are fresh, max", f"{1000 * max(delays):,.0f} ms")
-        expect(slowdown <= BULK_SLOWDOWN_MAX, f"The trigger made the update more than {BULK_SLOWDOWN_MAX} times slower.")
         expect(max(delays) <= NEXT_CHANGE_SECONDS_MAX, f"The next change took more than {NEXT_CHANGE_SECONDS_MAX} s.")
+
+    def skipped_updates(self) -> None:
+        """These updates never reach the limit of 1,000 changed rows, so the triggers compare every row."""
+        with migrated_database(self._service) as database, database.session() as session:
+            session.execute(f"""
+                INSERT INTO products (price) SELECT generate_series(1, {BULK_ROWS});
+                CREATE TABLE untracked (LIKE products INCLUDING ALL);
+                INSERT INTO untracked SELECT * FROM products;
+                VACUUM ANALYZE
+            """)
+            for change, assignment in [("nothing", "price = price"), ("an unwatched column", "views = views + 1")]:
+                untracked, tracked = [], []
+                for _ in range(BULK_ROUNDS):
+                    untracked.append(time_bulk_update(session, "untracked", assignment))
+                    tracked.append(time_bulk_update(session, "products", assignment))
+                report_slowdown(f"one `UPDATE` of {BULK_ROWS:,} rows that changes {change}", untracked, tracked)
 
     def open_snapshot(self, seconds: int) -> None:
         load = f"none, while a snapshot keeps {DELETED_ROWS:,} deleted rows"
@@ -165,11 +192,6 @@ class Benchmark:
         self._expect_fresh(checked_ids)
         if max(memory) - memory[0] > GROWTH_MEBIBYTES_MAX:
             raise Failure(f"An instance's memory grew by more than {GROWTH_MEBIBYTES_MAX} MiB.")
-
-    def _time_bulk_update(self, table: str) -> float:
-        start = time.monotonic()
-        self._session.execute(f"UPDATE {table} SET price = price + 1 WHERE id BETWEEN 1 AND {BULK_ROWS}")
-        return time.monotonic() - start
 
     def _largest_mebibytes(self) -> float:
         """Returns an upper bound for the memory of the feed's holder, even if the feed moves to another instance."""

@@ -132,6 +132,41 @@ import Testing
         }
     }
 
+    @Test func feedShowsThatAFailedTriggerClearsACache() async throws {
+        try await withCluster(of: 2) { peers in
+            let table = ChangeTable()
+            _ = peers[1].cache("users", key: Int.self, value: Int.self)
+            try await table.withFeeds(on: [peers[1]]) { _, _ in
+                table.insert("users", "all", "any other value")
+                try await eventually("the ordinary row is applied") { table.count == 0 }
+                #expect(try await !overview(of: peers[0]).contains("a trigger fails"))
+
+                table.insert("users", "all", "peercache.error:42703")
+                try await eventually("the error's row is applied") { table.count == 0 }
+                #expect(try await overview(of: peers[0]).contains("Change feed db clears caches because a trigger fails"))
+            }
+        }
+    }
+
+    @Test func feedShowsThatItsInstancesUseDifferentDatabases() async throws {
+        try await withCluster(of: 2) { peers in
+            let triggers = ChangeFeed.Triggers.sqlite([.all(table: "users", cache: "users")])
+            let feeds = peers.enumerated().map { index, peer in
+                peer.changeFeed("database", triggers: triggers) { $0 == triggers.statements.identity ? ["\"file \(index)\""] : [] }
+            }
+            let tasks = feeds.map { feed in Task { try await feed.run() } }
+            defer {
+                for task in tasks {
+                    task.cancel()
+                }
+            }
+            try await eventually("the mismatch is found", seconds: 30) { feeds.contains { $0.status.hasDatabaseMismatch } }
+            let page = try await overview(of: peers[0])
+            #expect(page.contains("Change feed database reads different databases"))
+            #expect(page.contains("|other database|"))
+        }
+    }
+
     @Test func everyMetricThatThePageReadsIsReported() throws {
         let peer = try CachePeer.alone()
         _ = peer.rateLimiter("a", key: Int.self, limit: 1, per: .seconds(1))

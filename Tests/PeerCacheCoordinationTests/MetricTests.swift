@@ -18,7 +18,7 @@ import Testing
         let path = #filePath.replacing(/Tests.PeerCacheCoordinationTests.+/, with: "Sources/PeerCache/Documentation.docc/Metrics.md")
         let page = try String(contentsOfFile: path, encoding: .utf8)
         let metrics = peer.statistics.pluginMetrics
-        #expect(metrics.count == 20)
+        #expect(metrics.count == 22)
         for metric in metrics {
             #expect(page.contains("`\(metric.name)`"), "\(metric.name)")
         }

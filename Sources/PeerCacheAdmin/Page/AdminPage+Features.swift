@@ -75,8 +75,11 @@ extension AdminPage {
                 lag = feed.isLagging ? .warning(lagText) : .text(lagText)
                 rejected = .faults(feed.rejectedRows)
             }
+            if feed.mismatchedInstances > 0 {
+                lag = .warning("other database")
+            }
             let holder = holders(.feedRunning, of: feed.name)
-            let failures = Table.Cell.faults(feed.databaseFailures + feed.unconfirmedRows)
+            let failures = Table.Cell.faults(feed.databaseFailures + feed.unconfirmedRows + feed.triggerErrors)
             table.addRow(.name(feed.name), [holder, lag, count(.feedAcknowledged, of: feed.name), failures, rejected])
         }
         return table

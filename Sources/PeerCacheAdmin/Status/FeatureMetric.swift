@@ -15,6 +15,8 @@ enum FeatureMetric: String, CaseIterable {
     case feedLagSeconds = "feed_lag_seconds"
     case feedRejected = "feed_rejected_rows"
     case feedTriggerProblems = "feed_trigger_problems"
+    case feedDatabaseMismatch = "feed_database_mismatch"
+    case feedTriggerErrors = "feed_trigger_errors_total"
     case feedAcknowledged = "feed_acknowledged_rows_total"
     case feedUnconfirmed = "feed_unconfirmed_rows_total"
     case feedDatabaseFailures = "feed_database_failures_total"

@@ -45,6 +45,10 @@ struct FeatureTotals: Sendable {
         return values.isEmpty ? nil : values.reduce(0, +)
     }
 
+    func maximum(_ metric: FeatureMetric, of name: String) -> Int {
+        values(metric, of: name).max() ?? 0
+    }
+
     /// Returns a feed's gauge as its holder reports it. Former holders count only while the feed has no holder.
     func feedGauge(_ metric: FeatureMetric, of name: String) -> Int {
         let current = holders(.feedRunning, of: name)

@@ -11,8 +11,14 @@ extension ClusterStatus {
             if feed.rejectedRows > 0 {
                 findings.append(rejectedRows(of: feed))
             }
-            if feed.triggerProblems > 0 {
+            // A mismatch also counts as a trigger problem.
+            if feed.mismatchedInstances > 0 {
+                findings.append(databaseMismatch(of: feed))
+            } else if feed.triggerProblems > 0 {
                 findings.append(triggerProblems(of: feed))
+            }
+            if feed.triggerErrors > 0 {
+                findings.append(triggerErrors(of: feed))
             }
             if !feed.hasHolder, !feed.isLagging, features.missingMembers.isEmpty {
                 findings.append(missingHolder(of: feed))
@@ -49,7 +55,24 @@ extension ClusterStatus {
         .wrong(
             title: "Change feed \(feed.name) has \(NumberFormat.count(feed.triggerProblems, "trigger problem", "trigger problems"))",
             detail: "It may miss changes. It clears a cache at every check while one of its triggers does not work.",
-            remedy: "The holder's log names each problem. Running the feed's migration again repairs missing and disabled triggers."
+            remedy: "The peers' logs name each problem. Running the feed's migration again repairs missing and disabled triggers."
+        )
+    }
+
+    private func triggerErrors(of feed: FeedTotals) -> Finding {
+        .wrong(
+            title: "Change feed \(feed.name) clears caches because a trigger fails",
+            detail:
+                "In the last minute, a trigger could not read its column in \(NumberFormat.count(feed.triggerErrors, "write", "writes")).",
+            remedy: "The peers' logs name the cache and the error. If a column was renamed or dropped, correct its rule."
+        )
+    }
+
+    private func databaseMismatch(of feed: FeedTotals) -> Finding {
+        .wrong(
+            title: "Change feed \(feed.name) reads different databases",
+            detail: "The holder uses another database than \(NumberFormat.count(feed.mismatchedInstances, "instance", "instances")).",
+            remedy: "Give all instances the same database, or give each database its own cluster. Their logs name both databases."
         )
     }
 

@@ -8,6 +8,9 @@ struct FeedTotals {
     let lag: Duration
     let rejectedRows: Int
     let triggerProblems: Int
+    let triggerErrors: Int
+    /// The number of instances that use another database than the holder.
+    let mismatchedInstances: Int
     let unconfirmedRows: Int
     let databaseFailures: Int
 
@@ -22,7 +25,9 @@ extension FeatureTotals {
                 hasHolder: feedGauge(.feedRunning, of: name) > 0,
                 lag: .seconds(feedGauge(.feedLagSeconds, of: name)),
                 rejectedRows: feedGauge(.feedRejected, of: name),
-                triggerProblems: feedGauge(.feedTriggerProblems, of: name),
+                triggerProblems: maximum(.feedTriggerProblems, of: name),
+                triggerErrors: sum(.feedTriggerErrors, of: name) ?? 0,
+                mismatchedInstances: sum(.feedDatabaseMismatch, of: name) ?? 0,
                 unconfirmedRows: sum(.feedUnconfirmed, of: name) ?? 0,
                 databaseFailures: sum(.feedDatabaseFailures, of: name) ?? 0
             )

@@ -10,7 +10,7 @@ extension CachePeer {
     ///   - triggers: Which tables invalidate which caches. The database needs the statements of ``ChangeFeed/Triggers/migration()``.
     ///   - options: How the feed reads the table.
     ///   - execute: Runs one statement on the primary database, outside any transaction. It returns the text in the only column of each
-    ///     row, which is named `value`. Up to three calls run at the same time.
+    ///     row, which is named `value`. Up to four calls run at the same time.
     public func changeFeed(
         _ name: String,
         triggers: ChangeFeed.Triggers,
@@ -19,16 +19,13 @@ extension CachePeer {
     ) -> ChangeFeed {
         let database = FeedDatabase(statements: triggers.statements, execute: execute)
         let isValid = validate("change feed", named: name, problem: triggers.problem ?? options.problem)
-        return makeFeed(name, options: isValid ? options : .init(), checking: isValid ? database : nil) { after, limit in
-            try await database.rows(after: after, limit: limit)
-        } acknowledge: { ids in
-            try await database.delete(ids)
-        }
+        let queries = FeedTable.Queries(fetch: database.rows, delete: database.delete, hasRows: database.hasRows)
+        return makeFeed(name, options: isValid ? options : .init(), checking: isValid ? database : nil, queries: queries)
     }
 
     /// Creates a change feed for a table and triggers that you maintain yourself, for example in MySQL. Such a feed cannot check its
-    /// triggers or the types of their columns. Add it to the `ServiceGroup` after the peer, on every instance. If an argument is invalid,
-    /// a later `run()` of the peer throws.
+    /// triggers, the types of their columns, or that all instances use one database. Add it to the `ServiceGroup` after the peer, on every
+    /// instance. If an argument is invalid, a later `run()` of the peer throws.
     ///
     /// Both closures must use the primary database and allow concurrent calls.
     /// - Parameters:
@@ -43,28 +40,33 @@ extension CachePeer {
         acknowledge: @escaping @Sendable (_ ids: [Int64]) async throws -> Void
     ) -> ChangeFeed {
         let isValid = validate("change feed", named: name, problem: options.problem)
-        return makeFeed(name, options: isValid ? options : .init(), checking: nil, fetch: fetch, acknowledge: acknowledge)
+        // `fetch` cannot count rows, so the distance between their IDs serves as an estimate.
+        let queries = FeedTable.Queries(fetch: fetch, delete: acknowledge) { id, count in
+            guard id <= .max - count else { return false }
+            return try await !fetch(id + count, 1).isEmpty
+        }
+        return makeFeed(name, options: isValid ? options : .init(), checking: nil, queries: queries)
     }
 
     private func makeFeed(
         _ name: String,
         options: ChangeFeed.Options,
         checking database: FeedDatabase?,
-        fetch: @escaping @Sendable (_ after: Int64, _ limit: Int) async throws -> [ChangeFeed.Row],
-        acknowledge: @escaping @Sendable (_ ids: [Int64]) async throws -> Void
-    ) -> ChangeFeed {
+        queries: FeedTable.Queries
+    )
+        -> ChangeFeed
+    {
         let plugin = engine.plugins.first { FeedPlugin() }
         let monitor = plugin.feeds.state(named: name) { FeedMonitor(name: name, logger: logger) }
-        let table = FeedTable(options: options, monitor: monitor, describeError: describeError, fetchRows: fetch, deleteRows: acknowledge)
+        let table = FeedTable(options: options, monitor: monitor, describeError: describeError, queries: queries)
+        let source = FeedSource(table: table, database: database)
         // An interrupted batch stays in the table for the next holder, so a shutdown need not wait for it.
         var singleton = singleton("feed:\(name)", requiresMajority: true, shutdownTimeout: .zero) {
             try await monitor.role.hold(options: table.options)
         }
         singleton.workExecutor = { LibraryExecutor.current }
         singleton.mayCompete = { monitor.role.isIdle }
-        return ChangeFeed(singleton: singleton, monitor: monitor) {
-            let checker = database.map { TriggerChecker(peer: self, database: $0, table: table) }
-            return FeedReader(peer: self, table: table, checker: checker)
-        }
+        singleton.feedCoverage = { FeedCoverage(caches: self.feedCacheNames, rules: source.rules, database: source.identity) }
+        return ChangeFeed(peer: self, singleton: singleton, source: source)
     }
 }

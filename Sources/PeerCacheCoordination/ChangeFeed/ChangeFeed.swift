@@ -1,12 +1,17 @@
+internal import PeerCache
 public import ServiceLifecycle
 
 /// A service that invalidates caches from the rows that database triggers insert into a table. Run it on every instance.
 ///
 /// One instance at a time reads the table, and it deletes a row only after the row's invalidation is confirmed. A row that is invalid or
-/// unconfirmed stays in the table and is retried. See `docs/change-feed.md`.
+/// unconfirmed stays in the table and is retried. Other instances read only the rows of caches that the holder lacks, as during a deploy.
+/// See `docs/change-feed.md`.
 public struct ChangeFeed: Service, Sendable {
     /// One row of the table. The feed validates the fields, so pass them on as they are.
     public struct Row: Hashable, Sendable {
+        /// A generated trigger that cannot read its column records "all", with this prefix and the error's code as the value.
+        static let triggerErrorPrefix = "peercache.error:"
+
         /// A positive number that is never reused.
         public var id: Int64
         /// The name of the cache.
@@ -70,8 +75,12 @@ public struct ChangeFeed: Service, Sendable {
         public var lag = Duration.zero
         /// The rows that remain in the table because they are malformed or name an unknown cache.
         public var rejectedRows = 0
-        /// What the last check found wrong with the feed's ``Triggers``, with remedies. Only the holder checks them.
+        /// What the last check found wrong with the feed's ``Triggers`` or its database, with remedies.
         public var triggerProblems: [String] = []
+        /// Whether the holder reads another database than this instance. ``triggerProblems`` names both databases.
+        public var hasDatabaseMismatch = false
+        /// The total of rows with which a trigger cleared a cache, because it could not read its column.
+        public var triggerErrors = 0
         /// The total of rows that were invalidated and acknowledged.
         public var acknowledgedRows = 0
         /// The total of attempts to invalidate a row that were not confirmed.
@@ -80,33 +89,38 @@ public struct ChangeFeed: Service, Sendable {
         public var databaseFailures = 0
     }
 
+    let peer: CachePeer
     let singleton: Singleton
-    let monitor: FeedMonitor
-    let makeReader: @Sendable () -> FeedReader
+    let source: FeedSource
+    private var monitor: FeedMonitor { source.table.monitor }
 
     /// The feed's current status on this instance.
     public var status: Status { monitor.status }
 
     /// Returns a feed that also runs on observers, like ``Singleton/allowingObservers()``. Its caches need `tier: false`.
     public func allowingObservers() -> ChangeFeed {
-        ChangeFeed(singleton: singleton.allowingObservers(), monitor: monitor, makeReader: makeReader)
+        ChangeFeed(peer: peer, singleton: singleton.allowingObservers(), source: source)
     }
 
     /// Runs until a graceful shutdown, or until the task is cancelled. Failures are logged and retried, and are not thrown.
     public func run() async throws {
-        await withTaskGroup(of: Void.self) { group in
-            // Neither task throws unless it is cancelled.
-            group.addTask { try? await singleton.run() }
-            group.addTask { try? await readWhileHolder() }
-            await group.next()
+        await withDiscardingTaskGroup { group in
+            // No task throws unless it is cancelled.
+            group.addTask { try? await keepReading() }
+            group.addTask { try? await source.keepIdentifying() }
+            try? await singleton.run()
             group.cancelAll()
         }
     }
 
-    private func readWhileHolder() async throws {
+    private func keepReading() async throws {
         while true {
-            try await monitor.role.waitForLease()
-            try await makeReader().run()
+            try await withThrowingDiscardingTaskGroup { group in
+                group.addTask { try? await FeedStandby(peer: peer, singleton: singleton, source: source).run() }
+                try await monitor.role.waitForLease()
+                group.cancelAll()
+            }
+            try await source.makeReader(on: peer, scope: .holder).run()
         }
     }
 }

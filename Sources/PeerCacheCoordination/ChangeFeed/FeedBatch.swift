@@ -80,15 +80,21 @@ struct FeedBatch {
     }
 
     /// The library's own caches hold leases and counters, which a row must not remove.
-    private static let reservedPrefix = "peercache."
+    static let reservedPrefix = "peercache."
 
     private(set) var groups: [Group] = []
+    /// The rows that are invalid, or outside the reader's scope.
     private(set) var rejectedIDs: [Int64] = []
 
-    init(_ rows: [ChangeFeed.Row], peer: CachePeer, monitor: FeedMonitor) {
+    init(_ rows: [ChangeFeed.Row], in scope: FeedScope, peer: CachePeer, monitor: FeedMonitor) {
         for row in rows {
+            guard scope.includes(cache: row.cache) else {
+                rejectedIDs.append(row.id)
+                continue
+            }
             do {
                 try add(row, peer: peer)
+                monitor.reportTriggerError(in: row)
             } catch {
                 monitor.rejected(row, because: error)
                 rejectedIDs.append(row.id)

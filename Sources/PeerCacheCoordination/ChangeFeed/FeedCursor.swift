@@ -6,13 +6,15 @@ internal import PeerCacheEngine
 /// snapshot is open, as during `pg_dump`, it passes over all rows that were deleted since then. Scans therefore get a fixed share of the
 /// time, and the polls between them read only the recent IDs.
 struct FeedCursor {
-    /// How many IDs a poll reads again. A row that commits after more newer rows than this waits for the next scan.
-    private static let recentIDs: Int64 = 2_000
+    /// How many rows a poll reads again. A row that commits after more newer rows than this can wait for the next scan.
+    private static let recentRows = 2_000
     /// The pause after a scan, as a multiple of its duration.
     private static let scanPauseFactor = 50
     private static let scanPauseMax = TimeSpan.seconds(60)
 
-    private var highestID: Int64
+    /// The highest IDs that the reader knows of, in ascending order. Subtracting from the last one would not do, because the IDs of
+    /// generated triggers have wide gaps.
+    private var recentIDs: [Int64]
     /// The last ID of the last poll, if that poll has not reached the end of the table.
     private var unfinishedAt: Int64?
     private var lastScanDuration = TimeSpan.zero
@@ -22,13 +24,14 @@ struct FeedCursor {
 
     /// - Parameter highestID: The last ID that the database has assigned, or zero if that is unknown.
     init(highestID: Int64) {
-        self.highestID = max(0, highestID)
+        recentIDs = highestID > 0 ? [highestID] : []
     }
 
     /// The ID after which the next poll starts.
     var start: Int64 {
         guard ClusterClock.monotonicNow < nextScanAt else { return 0 }
-        return max(0, (unfinishedAt ?? highestID) - Self.recentIDs)
+        // The margin covers consecutive IDs that the reader has not seen yet.
+        return max(0, (unfinishedAt ?? recentIDs.first ?? 0) - Int64(Self.recentRows))
     }
 
     /// Records a scan that has just returned.
@@ -42,8 +45,11 @@ struct FeedCursor {
         scannedAt = startedAt
     }
 
-    mutating func advance(to lastID: Int64?, hasReachedEnd: Bool) {
-        highestID = max(highestID, lastID ?? 0)
-        unfinishedAt = hasReachedEnd ? nil : lastID
+    /// - Parameter ids: The rows that a poll has returned, in ascending order.
+    mutating func advance(past ids: [Int64], hasReachedEnd: Bool) {
+        let highestID = recentIDs.last ?? 0
+        recentIDs += ids.drop { $0 <= highestID }
+        recentIDs.removeFirst(max(0, recentIDs.count - Self.recentRows))
+        unfinishedAt = hasReachedEnd ? nil : ids.last
     }
 }

@@ -8,6 +8,8 @@ final class FeedMonitor: Sendable {
         case rejected(FeedBatch.Rejection)
         case trigger(problem: String)
         case cleared(FeedBatch.Target)
+        case triggerError(cache: String)
+        case databaseMismatch
     }
 
     let role = FeedRole()
@@ -15,6 +17,7 @@ final class FeedMonitor: Sendable {
     let backlog = Lock<FeedBacklog?>(nil)
     /// The result of the running ``TriggerChecker``'s last check.
     let triggerProblems = Lock<[String]>([])
+    private let databaseMismatch = Lock<String?>(nil)
     private let name: String
     private let logger: Logger
     private let totals: Lock<ChangeFeed.Status>
@@ -30,6 +33,10 @@ final class FeedMonitor: Sendable {
         var status = totals.withLock { $0 }
         status.isHolder = role.isHolder
         status.triggerProblems = triggerProblems.withLock { $0 }
+        if let mismatch = databaseMismatch.withLock({ $0 }) {
+            status.hasDatabaseMismatch = true
+            status.triggerProblems.append(mismatch)
+        }
         if let backlog = backlog.withLock({ $0 }) {
             status.lag = backlog.lag.duration
             status.rejectedRows = backlog.rejectedCount
@@ -66,6 +73,39 @@ final class FeedMonitor: Sendable {
         for problem in problems {
             warn(.trigger(problem: problem), "Change feed may miss changes; correct its rules or triggers", [.reason: problem])
         }
+    }
+
+    /// Counts and logs a row if its trigger has recorded it because of an error.
+    func reportTriggerError(in row: ChangeFeed.Row) {
+        let prefix = ChangeFeed.Row.triggerErrorPrefix
+        guard row.kind == FeedBatch.Kind.all.rawValue, let value = row.value, value.hasPrefix(prefix) else { return }
+        totals.withLock { $0.triggerErrors += 1 }
+        let code = KeyText(Array(value.utf8.dropFirst(prefix.utf8.count)), isSecret: false)
+        warn(
+            .triggerError(cache: row.cache),
+            "Change feed clears a whole cache, because a trigger could not read its column; correct the rule or the column",
+            [.cache: row.cache, .reason: "SQLSTATE \(code)"]
+        )
+    }
+
+    /// - Parameter mismatch: The problem, or nil unless the holder is known to read another database.
+    func comparedDatabases(mismatch: String?) {
+        databaseMismatch.withLock { $0 = mismatch }
+        guard let mismatch else { return }
+        warn(.databaseMismatch, "Change feed reads different databases on different instances", [.reason: mismatch])
+    }
+
+    func readsBesideHolder(caches: Set<String>) {
+        let names = caches.sorted().joined(separator: ", ")
+        let metadata: Logger.Metadata = [LogKey.name.rawValue: "\(name)", LogKey.cache.rawValue: "\(names)"]
+        logger.info("Change feed also runs on this instance, because its holder may not cover these caches", metadata: metadata)
+    }
+
+    func foundOutdatedTriggers() {
+        logger.notice(
+            "Change feed has triggers of an earlier release, which change `lastval()` and record unchanged rows; run the migration again",
+            metadata: [LogKey.name.rawValue: "\(name)"]
+        )
     }
 
     func clearedForNewTriggers(cache: String) {

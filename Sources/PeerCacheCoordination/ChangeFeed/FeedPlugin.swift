@@ -14,6 +14,8 @@ final class FeedPlugin: Plugin, MetricSource {
             metric("feed_lag_seconds", "Time since the feed had acknowledged every valid row") { Int($0.lag.components.seconds) },
             metric("feed_rejected_rows", "Rows in the table that are malformed or name an unknown cache", \.rejectedRows),
             metric("feed_trigger_problems", "Problems that the last check of the triggers found", \.triggerProblems.count),
+            metric("feed_database_mismatch", "1 if the holder reads another database") { $0.hasDatabaseMismatch ? 1 : 0 },
+            metric("feed_trigger_errors_total", "Rows that cleared a cache because their trigger failed", \.triggerErrors),
             metric("feed_acknowledged_rows_total", "Rows that were invalidated and acknowledged", \.acknowledgedRows),
             metric("feed_unconfirmed_rows_total", "Attempts to invalidate a row that were not confirmed", \.unconfirmedRows),
             metric("feed_database_failures_total", "Queries that threw, timed out or returned wrong rows", \.databaseFailures),

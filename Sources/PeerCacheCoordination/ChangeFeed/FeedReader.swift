@@ -16,19 +16,21 @@ struct FeedReader: Sendable {
     private let peer: CachePeer
     private let table: FeedTable
     private let checker: TriggerChecker?
+    private let scope: FeedScope
     private let backlog: FeedBacklog
     private var monitor: FeedMonitor { table.monitor }
 
-    init(peer: CachePeer, table: FeedTable, checker: TriggerChecker?) {
+    init(peer: CachePeer, table: FeedTable, checker: TriggerChecker?, scope: FeedScope) {
         self.peer = peer
         self.table = table
         self.checker = checker
+        self.scope = scope
         backlog = FeedBacklog(batchSize: table.options.batchSize)
     }
 
-    /// Runs until the task is cancelled, or until a poll ends on an instance that is no longer the holder.
+    /// Runs until the task is cancelled, or until a holder's poll ends after it has lost the lease.
     func run() async throws {
-        monitor.backlog.withLock { $0 = backlog }
+        monitor.backlog.withLock { $0 = scope == .holder ? backlog : nil }
         defer { monitor.backlog.withLock { $0 = nil } }
         let lastID = try await checker?.prepare()
         try await withThrowingDiscardingTaskGroup { group in
@@ -47,14 +49,14 @@ struct FeedReader: Sendable {
         while true {
             let rows = try await fetch(at: &cursor)
             let hasReachedEnd = rows.count < table.options.batchSize
-            cursor.advance(to: rows.last?.id, hasReachedEnd: hasReachedEnd)
+            cursor.advance(past: rows.map(\.id), hasReachedEnd: hasReachedEnd)
             let hasUndeletedRows = rows.contains { acknowledged.contains($0.id) }
 
             var batch = makeBatch(rows.filter { !backlog.isDeferred($0.id) })
             if hasReachedEnd {
                 isFarBehind = false
             } else if !isFarBehind, let firstID = batch.groups.first(where: fillsBatches)?.ids.first {
-                isFarBehind = try await table.hasRow(beyond: firstID, by: Self.backlogRowsMax)
+                isFarBehind = try await table.hasRows(after: firstID, moreThan: Self.backlogRowsMax)
             }
             if isFarBehind {
                 batch.widen(reportingTo: monitor) { fillsBatches($0) ? "more than \(Self.backlogRowsMax) changes were waiting" : nil }
@@ -63,7 +65,9 @@ struct FeedReader: Sendable {
             let confirmed = await invalidate(batch.groups)
             acknowledged = try await finish(batch, confirmed: confirmed)
             backlog.endPoll(leaving: rows.map(\.id).filter { !acknowledged.contains($0) })
-            guard monitor.role.completePoll() else { return }
+            if scope == .holder {
+                guard monitor.role.completePoll() else { return }
+            }
 
             if hasUndeletedRows {
                 monitor.databaseFailed("fetch returned acknowledged rows; delete them, read from the primary, and never reuse an ID")
@@ -95,7 +99,7 @@ struct FeedReader: Sendable {
 
     /// A row whose text may not match the application's clears its cache, because it could otherwise be acknowledged without any effect.
     private func makeBatch(_ rows: [ChangeFeed.Row]) -> FeedBatch {
-        var batch = FeedBatch(rows, peer: peer, monitor: monitor)
+        var batch = FeedBatch(rows, in: scope, peer: peer, monitor: monitor)
         batch.widen(reportingTo: monitor) { group in
             guard let checker, group.values.contains(where: \.isText) else { return nil }
             // SQLite allows a blob in a column of any type.

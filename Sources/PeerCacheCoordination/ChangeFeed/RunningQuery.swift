@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 
 /// A query in a task of its own, for which the caller can stop waiting.
-struct RunningQuery<Output: Sendable> {
+struct RunningQuery<Output: Sendable>: Sendable {
     private final class Outcome: Sendable {
         let result = Lock<Result<Output, any Error>?>(nil)
         let changes = ChangeSignal()
@@ -24,9 +24,11 @@ struct RunningQuery<Output: Sendable> {
         }
     }
 
+    var hasEnded: Bool { outcome.result.withLock { $0 != nil } }
+
     /// Returns nil if the query is still running at the deadline. Throws if the calling task is cancelled.
     func result(until deadline: MonotonicTime) async throws -> Result<Output, any Error>? {
-        await outcome.changes.wait(until: deadline) { outcome.result.withLock { $0 != nil } }
+        await outcome.changes.wait(until: deadline) { hasEnded }
         try Task.checkCancellation()
         return outcome.result.withLock { $0 }
     }

@@ -12,4 +12,6 @@ struct LeaseRecord: Codable, Equatable, Sendable {
     var isReleased = false
     /// Whether a singleton's holder is an observer without `allowingObservers()`. It is nil in claims, and if an older version wrote it.
     var isRestricted: Bool?
+    /// What the holder of a change feed keeps fresh. It is nil in other leases, and if an older version wrote it.
+    var feed: FeedCoverage?
 }

@@ -37,8 +37,10 @@ public struct Singleton: Service, Sendable {
     var workExecutor: @Sendable () -> any TaskExecutor = { LibraryExecutor.application }
     /// Whether this instance may try to acquire the lease now.
     var mayCompete: @Sendable () -> Bool = { true }
+    /// What a change feed publishes with each write of its lease.
+    var feedCoverage: @Sendable () -> FeedCoverage? = { nil }
     private var cluster: Cluster { peer.cluster }
-    private var isRestrictedObserver: Bool { cluster.isObserver && !allowsObservers }
+    var isRestrictedObserver: Bool { cluster.isObserver && !allowsObservers }
 
     init(
         name: String,
@@ -126,6 +128,12 @@ public struct Singleton: Service, Sendable {
 
     // MARK: The lease
 
+    /// Returns the holder's record, or nil if the lease is free or cannot be read.
+    func currentLease() async -> LeaseRecord? {
+        guard let record = try? await records.get(name), !record.isReleased else { return nil }
+        return record
+    }
+
     /// How long the other instance has been unresponsive. It is nil unless this peer has lost its majority in a cluster of
     /// two, and may run the work without storing a lease.
     private var timeAlone: TimeSpan? {
@@ -157,7 +165,8 @@ public struct Singleton: Service, Sendable {
                     return .keep(nil)
                 }
                 let token = cluster.fencingToken(above: record)
-                let new = LeaseRecord(peer: peer.id, claimant: watcher.claimant, token: token, isRestricted: isRestrictedObserver)
+                var new = LeaseRecord(peer: peer.id, claimant: watcher.claimant, token: token, isRestricted: isRestrictedObserver)
+                new.feed = feedCoverage()
                 mayHaveWritten = true
                 return .write(new, SingletonLease(token: new.token, requestedAt: requestedAt))
             }
@@ -218,6 +227,7 @@ public struct Singleton: Service, Sendable {
             guard lease.isHeld else { return }
 
             own.renewals += 1
+            own.feed = feedCoverage()
             let requestedAt = ClusterClock.continuousNow
             // Without a majority, the lease cannot be stored. Extend it locally for as long as the other instance stays unresponsive.
             if !isStored, timeAlone != nil {

@@ -71,16 +71,16 @@ def stored_values(service: Service) -> dict[str, dict[str, str | None]]:
     }
 
 
-def differences(service: Service, ignoring: str = "") -> list[Difference]:
-    """Reads every key on every instance, which also caches it again. Differences in the cache `ignoring` are left out."""
+def differences(service: Service) -> list[Difference]:
+    """Reads every key on every instance, which also caches it again."""
     found = []
     for cache, stored in stored_values(service).items():
         for instance in service.instances:
-            if cache == "offers" and instance.release != "next":
+            if cache == "offers" and instance.release not in ("next", "canary"):
                 continue
             values = instance.request("get", cache=cache, keys=list(stored))
             for key, value in zip(stored, values, strict=True):
-                if value != stored[key] and cache != ignoring:
+                if value != stored[key]:
                     found.append(Difference(instance.name, cache, key, value, stored[key]))
     return found
 
@@ -96,11 +96,11 @@ def warm(service: Service) -> None:
     wait_until("every value is cached", is_cached)
 
 
-def expect_fresh(service: Service, rows: str = "true", ignoring: str = "") -> None:
+def expect_fresh(service: Service, rows: str = "true") -> None:
     """Waits until the feed has acknowledged the rows that meet an SQL condition. After that, only near caches may lag behind."""
     with service.database.session() as session:
         wait_until("the feed has acknowledged the changes", lambda: not session.execute(f"SELECT id FROM peercache_changes WHERE {rows}"))
-    if differences(service, ignoring):
+    if differences(service):
         time.sleep(NEAR_SECONDS)
-        if stale := differences(service, ignoring):
+        if stale := differences(service):
             raise Failure(f"{len(stale)} values are stale although their changes were acknowledged, such as {stale[:5]}")

@@ -1,6 +1,7 @@
 """A temporary PostgreSQL server on loopback, and sessions with it. A server that the system runs is never used."""
 
 import contextlib
+import copy
 import os
 import pwd
 import secrets
@@ -114,14 +115,30 @@ class Postgres:
             self._server.wait()
 
     @contextlib.contextmanager
+    def other_database(self, name: str) -> Iterator["Postgres"]:
+        """Yields a client of a new database on this server, and drops the database afterwards."""
+        self.execute(f"CREATE DATABASE {name}")
+        other = copy.copy(self)
+        other.environment = {**self.environment, "PGDATABASE": name}
+        yield other
+        self.execute(f"DROP DATABASE {name} WITH (FORCE)")
+
+    @contextlib.contextmanager
     def session(self) -> Iterator[Session]:
-        command = [str(self.programs / "psql"), "--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1"]
-        with subprocess.Popen(command, env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8") as process:
+        with subprocess.Popen(self._psql(), env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8") as process:
             yield Session(process)
 
     def execute(self, sql: str) -> list[str]:
         with self.session() as session:
             return session.execute(sql)
+
+    def error_of(self, sql: str) -> str:
+        """Returns the message of the first statement that fails, or an empty string."""
+        psql = subprocess.run(self._psql(), env=self.environment, input=sql, capture_output=True, encoding="utf-8", check=False)
+        return psql.stderr if psql.returncode != 0 else ""
+
+    def _psql(self) -> list[str]:
+        return [str(self.programs / "psql"), "--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1"]
 
     def _is_ready(self) -> bool:
         if self._server and self._server.poll() is not None:

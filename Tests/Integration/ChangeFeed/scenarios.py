@@ -16,7 +16,10 @@ from catalog import (
     triggers_sql,
     warm,
 )
+from deploy_scenarios import DEPLOY_SCENARIOS
+from guest_scenarios import GUEST_SCENARIOS
 from instance import Instance
+from migration_scenarios import MIGRATION_SCENARIOS
 from service import DISCARD_CHANGES, Service
 from trigger_scenarios import TRIGGER_SCENARIOS
 from waiting import expect, wait_until
@@ -140,6 +143,19 @@ def paused_peer(service: Service) -> None:
     service.scale_to(len(service.instances))
 
 
+def hung_query(service: Service) -> None:
+    """The only instance gives up a poll that ignores its cancellation."""
+    holder = service.holder()
+    service.make_holder(holder)
+    warm(service)
+    holder.request("hang")
+    hung = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    wait_until("the poll hangs", lambda: service.database.execute(hung))
+    service.database.execute(RAISE_PRICES)
+    expect_fresh(service)
+    expect(service.database.execute(f"SELECT pg_terminate_backend(pid) FROM ({hung}) AS hung") == ["t"], "The poll ended by itself.")
+
+
 def write_until(service: Service, description: str, condition: Callable[[], object]) -> None:
     """Changes and reads random products until the condition holds."""
     with service.database.session() as session:
@@ -174,7 +190,7 @@ def rolling_deploy(service: Service) -> None:
     for old in random.sample(service.instances, len(service.instances)):
         replace(service, old)
         # Check after each step, because a later write of the same product would hide a lost invalidation.
-        expect_fresh(service, rows="cache <> 'offers'", ignoring="offers")
+        expect_fresh(service)
 
 
 SCENARIOS = {
@@ -188,9 +204,13 @@ SCENARIOS = {
         rollbacks,
         malformed_rows,
         *TRIGGER_SCENARIOS,
+        *GUEST_SCENARIOS,
+        *MIGRATION_SCENARIOS,
+        *DEPLOY_SCENARIOS,
         database_restart,
         killed_holder,
         paused_peer,
+        hung_query,
         # This scenario is last, because it changes the release.
         rolling_deploy,
     )

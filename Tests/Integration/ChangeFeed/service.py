@@ -10,6 +10,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from instance import Instance
 from ports import free_port
@@ -21,6 +22,10 @@ SCHEMA_SQL = Path(__file__).with_name("schema.sql").read_text(encoding="utf-8")
 HAND_WRITTEN_SQL = Path(__file__).with_name("hand-written.sql").read_text(encoding="utf-8")
 # Deletes what the current transaction's triggers have recorded, so the feed does not learn of its changes.
 DISCARD_CHANGES = "DELETE FROM peercache_changes WHERE xmin = pg_current_xact_id()::xid"
+# The generated triggers number the current transaction's rows after this ID.
+TRANSACTION_BASE_ID = "(1::bigint << 62) + (txid_current() << 22)"
+# `FeedCursor.recentRows`.
+REMEMBERED_ROWS = 2_000
 STORE_MEBIBYTES = 16
 LOG_LINES_AFTER_FAILURE = 25
 
@@ -34,39 +39,52 @@ def manual_sql() -> str:
     return "\n".join(blocks)
 
 
+class Statements(NamedTuple):
+    migration: str
+    reversal: str
+
+
 class Service:
     def __init__(self, program: Path, release: str, check_seconds: float, database: Postgres, logs: Path) -> None:
         self.database = database
-        statements = json.loads(subprocess.check_output([program, release, "statements"]))
-        self.migration_sql = ";\n".join(statements["migration"])
-        self.reversal_sql = ";\n".join(statements["reversal"])
+        self._program = program
+        self.migration_sql, self.reversal_sql = self.statements(release)
         # The instances that a load balancer would use. A scenario removes an instance before it stops it.
         self.instances: list[Instance] = []
         self._started: list[Instance] = []
-        self._program = program
         self._release = release
         self._check_seconds = check_seconds
         self._logs = logs
         self._secret = secrets.token_hex()
+
+    def statements(self, release: str) -> Statements:
+        lists = json.loads(subprocess.check_output([self._program, release, "statements"]))
+        return Statements(";\n".join(lists["migration"]), ";\n".join(lists["reversal"]))
 
     def install(self) -> None:
         self.database.execute(f"{self.migration_sql};\n{manual_sql()}")
 
     def await_first_check(self) -> None:
         """Waits until the feed has cleared the caches of all rules, which it does once after their migration."""
-        unchecked = "SELECT proname FROM pg_proc WHERE proname ~ '^peercache_(key|tag|all)_' EXCEPT SELECT name FROM peercache_triggers"
+        unchecked = "SELECT proname FROM pg_proc WHERE proname ~ '^peercache_' AND prosecdef EXCEPT SELECT name FROM peercache_triggers"
         wait_until("the feed has checked its triggers", lambda: not self.database.execute(unchecked))
 
     def add_deleted_changes(self, count: int) -> None:
-        """Leaves the table as if the feed had acknowledged this many rows."""
-        insert = f"INSERT INTO peercache_changes (cache, kind, value) SELECT 'products', 'key', generate_series(1, {count})"
-        self.database.execute(f"BEGIN; {insert}; {DISCARD_CHANGES}; COMMIT; ANALYZE peercache_changes")
+        """Leaves the table as if the feed had acknowledged this many rows. It really does so with the last ones, which it remembers."""
+        insert = f"""
+            INSERT INTO peercache_changes OVERRIDING SYSTEM VALUE
+            SELECT {TRANSACTION_BASE_ID} + number, 'products', 'key', number FROM generate_series(1, {count}) AS number
+        """
+        discard = f"{DISCARD_CHANGES} AND id <= {TRANSACTION_BASE_ID} + {count - REMEMBERED_ROWS}"
+        self.database.execute(f"BEGIN; {insert}; {discard}; COMMIT")
+        wait_until("the feed has acknowledged the last rows", lambda: not self.database.execute("SELECT id FROM peercache_changes LIMIT 1"))
+        self.database.execute("ANALYZE peercache_changes")
 
-    def launch(self, release: str) -> Instance:
+    def launch(self, release: str, database: Postgres | None = None) -> Instance:
         """Starts a process, without waiting for it or adding it to `instances`."""
         name = f"instance-{len(self._started) + 1}"
         address = f"127.0.0.1:{free_port()}"
-        environment = {key: value for key, value in self.database.environment.items() if not key.startswith("PEERCACHE_")}
+        environment = {key: value for key, value in (database or self.database).environment.items() if not key.startswith("PEERCACHE_")}
         environment.update(
             PEERCACHE_NAME=name,
             PEERCACHE_BIND=address,
@@ -82,6 +100,23 @@ class Service:
         while len(self.instances) < count:
             self.instances.append(self.launch(self._release))
         wait_until(f"{count} instances are ready and own keys", self._is_formed)
+
+    def add(self, release: str, database: Postgres | None = None) -> Instance:
+        instance = self.launch(release, database)
+        self.instances.append(instance)
+        self.scale_to(len(self.instances))
+        return instance
+
+    def stop(self, instance: Instance) -> None:
+        self.instances.remove(instance)
+        instance.process.terminate()
+        instance.process.wait()
+
+    def make_holder(self, instance: Instance) -> None:
+        """Stops all other instances, so that this one takes over the feed."""
+        for other in [other for other in self.instances if other is not instance]:
+            self.stop(other)
+        self.holder()
 
     def holder(self) -> Instance:
         """Returns the instance that runs the feed."""

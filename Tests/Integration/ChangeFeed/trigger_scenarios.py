@@ -1,9 +1,11 @@
 """The scenarios that test the generated SQL. They start and end like those in `scenarios.py`."""
 
 import contextlib
+import time
 from collections.abc import Iterator
 
 from catalog import (
+    NEAR_SECONDS,
     PRESENT_IDS,
     RAISE_PRICES,
     code,
@@ -139,6 +141,23 @@ def backlog_of_hand_written_triggers(service: Service) -> None:
     service.database.execute(RAISE_PRICES)
 
 
+def backlog_of_small_transactions(service: Service) -> None:
+    """The wide gaps between the IDs of different transactions do not count as a backlog."""
+    with service.database.session() as session:
+        session.execute(f"BEGIN; {RAISE_PRICES}; {DISCARD_CHANGES}; COMMIT")
+        stale = service.instances[0].request("get", cache="products", keys=["1"])
+        for instance in service.instances:
+            instance.request("delayDeletions", isEnabled=True)
+        for first in range(1000, 4000, 500):
+            session.execute(f"INSERT INTO products (id, price) SELECT generate_series({first}, {first + 499}), 0")
+        for instance in service.instances:
+            instance.request("delayDeletions", isEnabled=False)
+        wait_until("the feed has caught up", lambda: not session.execute("SELECT id FROM peercache_changes LIMIT 1"))
+    time.sleep(NEAR_SECONDS)
+    expect(service.instances[0].request("get", cache="products", keys=["1"]) == stale, "3,000 waiting rows cleared the cache.")
+    service.database.execute(f"DELETE FROM products WHERE id >= 1000; {RAISE_PRICES}")
+
+
 def logical_replication(service: Service) -> None:
     """The products are a subscriber's copy of a table in another database."""
     database = service.database
@@ -193,6 +212,19 @@ def broken_triggers(service: Service) -> None:
     wait_until("the cache is cleared", lambda: service.instances[0].request("get", cache="products", keys=["1"]) == price)
     service.database.execute("ALTER TABLE peercache_changes DISABLE ROW LEVEL SECURITY")
     expect_problems(service, 0)
+
+
+def disabled_update_trigger(service: Service) -> None:
+    """Only the trigger for updates misses a change, and no check sees it disabled."""
+    trigger = service.database.execute("SELECT tgname FROM pg_trigger WHERE tgrelid = 'products'::regclass AND tgname ~ 'tag.*update'")[0]
+    with clearing(service, 1):
+        service.database.execute(f"""
+            BEGIN;
+            ALTER TABLE products DISABLE TRIGGER {trigger};
+            {RAISE_PRICES};
+            ALTER TABLE products ENABLE ALWAYS TRIGGER {trigger};
+            COMMIT
+        """)
 
 
 def recreated_tables(service: Service) -> None:
@@ -258,10 +290,7 @@ def open_snapshot(service: Service) -> None:
         dump.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
         slow.execute(f"BEGIN; {RAISE_PRICES} WHERE id = 1")
         service.add_deleted_changes(DELETED_ROWS)
-        old = service.holder()
-        service.instances.remove(old)
-        old.process.terminate()
-        old.process.wait()
+        service.stop(service.holder())
         service.holder()
 
         polls_at_takeover, _ = reads()
@@ -287,7 +316,8 @@ def reversal(service: Service) -> None:
         ORDER BY 1
     """
     remaining = database.execute(f"BEGIN; {service.reversal_sql}; {objects}; ROLLBACK")
-    expect(remaining == ["peercache_changed", "peercache_changes", "peercache_triggers"], f"The reversal left {remaining}.")
+    shared = ["peercache_changes", "peercache_read_committed", "peercache_triggers"]
+    expect(remaining == ["peercache_changed", *shared], f"The reversal left {remaining}.")
     # Writes must not fail even if someone drops the table.
     database.execute(f"BEGIN; DROP TABLE peercache_changes; {RAISE_PRICES}; ROLLBACK")
 
@@ -306,8 +336,10 @@ TRIGGER_SCENARIOS = (
     unusual_writes,
     bulk_writes,
     backlog_of_hand_written_triggers,
+    backlog_of_small_transactions,
     logical_replication,
     broken_triggers,
+    disabled_update_trigger,
     recreated_tables,
     partitions,
     open_snapshot,

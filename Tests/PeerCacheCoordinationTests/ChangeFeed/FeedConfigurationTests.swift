@@ -58,6 +58,10 @@ import Testing
         .postgreSQL([.key(table: "a", column: "", cache: "a")]),
         .postgreSQL([.all(table: String(repeating: "é", count: 32), cache: "a")]),
         .postgreSQL([.tag(table: "a", column: "a", prefix: "$peercache$", cache: "a")]),
+        .postgreSQL([.all(table: "a", cache: "a").watching(["$peercache_body$"])]),
+        .postgreSQL([.all(table: "a", cache: "a").watching([String(repeating: "é", count: 32)])]),
+        .sqlite([.all(table: "a", cache: "a").watching([])]),
+        .sqlite([.all(table: "a", cache: "a").watching([""])]),
         .sqlite([.all(table: "a\0", cache: "a")]),
         .sqlite([.all(schema: "main", table: "a", cache: "a")]),
     ])
@@ -79,6 +83,12 @@ import Testing
     @Test func triggerNamesNeverChange() {
         let triggers = ChangeFeed.Triggers.postgreSQL([.tag(table: "products", column: "category", prefix: "category:", cache: "lists")])
         #expect(triggers.statements.rules.map(\.name) == ["peercache_tag_cf3ae42510a0096c"])
+    }
+
+    @Test func triggerNamesDependOnTheWatchedColumnsButNotOnTheirOrder() {
+        let rule = ChangeFeed.Rule.all(table: "a", cache: "a")
+        #expect(rule.watching(["b", "c"]).name == rule.watching(["c", "b", "b"]).name)
+        #expect(Set([rule, rule.watching(["b"]), rule.watching(["b", "c"])].map(\.name)).count == 3)
     }
 
     @Test(arguments: [CacheOptions(), .strict]) func explainShowsWhetherAValueHasATag(options: CacheOptions) async throws {

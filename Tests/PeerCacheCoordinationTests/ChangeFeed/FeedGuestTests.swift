@@ -64,11 +64,49 @@ import Testing
         #expect(try await table.commit(1) < .seconds(15))
     }
 
+    /// Generated triggers leave wide gaps between the IDs of different transactions.
+    @Test func pollsBetweenScansReadRecentRowsWhateverTheirGaps() async throws {
+        let gap: Int64 = 1 << 22
+        var cursor = FeedCursor(highestID: gap)
+        for _ in 0..<2 {
+            cursor.endScan(startedAt: ClusterClock.monotonicNow - TimeSpan.seconds(1))
+        }
+        cursor.advance(past: (2...5_000).map { $0 * gap }, hasReachedEnd: true)
+        #expect((3_000 * gap..<3_001 * gap).contains(cursor.start))
+    }
+
+    @Test(arguments: Query.allCases) func loneInstanceRecoversFromEveryQueryThatNeverEnds(hung: Query) async throws {
+        let peer = try CachePeer.alone { $0.logger = RecordedLog().logger }
+        _ = peer.cache("products", key: Int.self, value: String.self)
+        let table = BloatedTable()
+        let shouldHang = Lock(false)
+        let hang = Task { try await ClusterClock.sleep(for: .seconds(10_000)) }
+        defer { hang.cancel() }
+        let run: @Sendable (Query) async throws -> Void = { query in
+            guard query == hung, shouldHang.withLock({ exchange(&$0, with: false) }) else { return }
+            try await hang.value
+        }
+        let feed = peer.changeFeed("db") { start, limit in
+            try await run(.fetch)
+            return try await table.fetch(after: start, limit: limit)
+        } acknowledge: { ids in
+            try await run(.acknowledge)
+            table.delete(ids)
+        }
+        let running = Task { try await feed.run() }
+        defer { running.cancel() }
+        for round: Int64 in 1...3 {
+            shouldHang.withLock { $0 = true }
+            #expect(try await table.commit(BloatedTable.deletedRows + round) > .seconds(5))
+        }
+        #expect(feed.status.databaseFailures == 3)
+    }
+
     @Test(arguments: Query.allCases) func shutdownAbandonsAQueryThatIgnoresCancellation(hung: Query) async throws {
         let peer = try CachePeer.alone()
         _ = peer.cache("products", key: Int.self, value: String.self)
         let hungCount = Lock(0)
-        let hang = Task { try await ClusterClock.sleep(for: .seconds(100)) }
+        let hang = Task { try await ClusterClock.sleep(for: .seconds(10_000)) }
         defer { hang.cancel() }
         let run: @Sendable (Query) async throws -> Void = { query in
             guard query == hung else { return }
@@ -83,8 +121,10 @@ import Testing
         }
         let services = ServiceGroup(services: [feed], logger: RecordedLog().logger)
         async let running: Void = services.run()
-        try await ClusterClock.sleep(for: .seconds(30))
-        #expect(hungCount.withLock { $0 } == 1, "queries must not pile up")
+        try await ClusterClock.sleep(for: .seconds(9))
+        #expect(hungCount.withLock { $0 } == 1)
+        try await ClusterClock.sleep(for: .seconds(3600))
+        #expect((2...12).contains(hungCount.withLock { $0 }), "queries are retried, but must not pile up")
 
         let start = ClusterClock.monotonicNow
         await services.triggerGracefulShutdown()

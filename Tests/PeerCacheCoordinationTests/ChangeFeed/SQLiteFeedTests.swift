@@ -71,6 +71,33 @@ import Testing
         }
     }
 
+    @Test func ruleThatWatchesColumnsIgnoresOtherUpdates() async throws {
+        let triggers = ChangeFeed.Triggers.sqlite([.key(table: "users", column: "id", cache: "items").watching(["name", "score"])])
+        try database.execute(all: ["CREATE TABLE users (id INTEGER, name TEXT COLLATE NOCASE, score, last_seen)"] + triggers.migration())
+        try await withFeed(triggers) { feed async throws in
+            #expect(try await removedKeys(after: "INSERT INTO users VALUES (1, 'a', NULL, 0)") == [1])
+            #expect(try await removedKeys(after: "UPDATE users SET name = 'a', score = NULL, last_seen = 1") == [])
+            for change in ["name = 'A'", "score = 1", "score = 1.0"] {
+                #expect(try await removedKeys(after: "UPDATE users SET \(change)") == [1], "\(change)")
+            }
+            #expect(try await removedKeys(after: "UPDATE users SET id = 2") == [1, 2])
+            #expect(try await removedKeys(after: "DELETE FROM users") == [2])
+            #expect(feed.status.triggerProblems == [])
+
+            try database.execute("ALTER TABLE users RENAME score TO points")
+            try await ClusterClock.sleep(for: .seconds(11))
+            #expect(feed.status.triggerProblems.first?.contains("the column does not exist") == true)
+        }
+        #expect(throws: SQLite.Failure.self) { try database.execute(all: triggers.migration()) }
+    }
+
+    @Test func columnCanBeDroppedOnlyAfterTheReversal() throws {
+        let dropColumn = "ALTER TABLE \(Self.table) DROP COLUMN \"group\""
+        try database.execute(all: Self.triggers.migration())
+        #expect(throws: SQLite.Failure.self) { try database.execute(dropColumn) }
+        try database.execute(all: Self.triggers.reversal() + [dropColumn])
+    }
+
     @Test func blobInATextColumnClearsACacheWithTextKeys() async throws {
         let triggers = ChangeFeed.Triggers.sqlite([.key(table: Self.tableName, column: "group", cache: "groups")])
         let groups = peer.cache("groups", key: String.self, value: String.self)

@@ -14,7 +14,8 @@ extension ChangeFeed {
 
         /// Declares triggers for PostgreSQL.
         /// - Parameters:
-        ///   - schema: The schema for the feed's tables and functions. It is also the schema of each table whose rule names none.
+        ///   - schema: The schema for the feed's tables and functions, which the migration creates if necessary. It is also the schema
+        ///     of each table whose rule names none.
         ///   - rules: At least one rule.
         public static func postgreSQL(schema: String = "public", _ rules: [Rule]) -> Triggers {
             Triggers(statements: PostgreSQLStatements(schema: schema, rules: rules))
@@ -28,7 +29,8 @@ extension ChangeFeed {
 
         /// Returns the statements that create the feed's tables and these triggers. Run them in order, after the rules' tables exist.
         ///
-        /// They can be repeated, which repairs missing and disabled triggers. They leave all other triggers alone.
+        /// They can be repeated, which repairs missing and disabled triggers, and upgrades those of earlier releases. They leave all other
+        /// triggers alone. In PostgreSQL, a statement fails if it has waited for a table for two seconds; run them again then.
         /// - Throws: `.invalidConfiguration` if there is no rule, or if a name is invalid.
         public func migration() throws -> [String] {
             try validate()

@@ -9,17 +9,21 @@ protocol FeedStatements: Sendable {
     var reversal: [String] { get }
     /// A query that returns a ``TriggerReport`` for each rule.
     var inspection: String { get }
+    /// A query that returns a description of the database, which is equal for all connections to it.
+    var identity: String { get }
     /// An expression that encodes a row of ``changesTable`` as a JSON object.
     var rowAsJSON: String { get }
 
     /// Returns why the dialect cannot express a rule, or nil if it can.
     func problem(with rule: ChangeFeed.Rule) -> String?
     func literal(_ text: String) -> String
+    /// Returns a statement that runs a query without serializable isolation, and returns its values in one row, separated by commas.
+    func readCommitted(_ query: String) -> String
 }
 
 extension FeedStatements {
-    func fetch(after start: Int64, limit: Int) -> String {
-        "SELECT \(rowAsJSON) AS value FROM \(changesTable) WHERE id > \(start) ORDER BY id LIMIT \(limit)"
+    func fetch(after start: Int64, limit: Int, skipping offset: Int64) -> String {
+        "SELECT \(rowAsJSON) AS value FROM \(changesTable) WHERE id > \(start) ORDER BY id LIMIT \(limit) OFFSET \(offset)"
     }
 
     func delete(_ ids: [Int64]) -> String {
@@ -38,10 +42,9 @@ extension FeedStatements {
         "CREATE TABLE IF NOT EXISTS \(versionsTable) (name text PRIMARY KEY, version text NOT NULL)"
     }
 
-    /// Returns a statement that fails if the rule's column does not exist. Neither database checks that when it creates a trigger.
-    func requireColumn(of rule: ChangeFeed.Rule) -> [String] {
-        guard let column = rule.column else { return [] }
-        return ["SELECT source.\(identifier(column)) AS value FROM \(table(of: rule)) AS source LIMIT 0"]
+    /// Returns queries that fail if one of the rule's columns does not exist. Neither database checks that when it creates a trigger.
+    func requireColumns(of rule: ChangeFeed.Rule) -> [String] {
+        rule.columns.map { "SELECT source.\(identifier($0)) AS value FROM \(table(of: rule)) AS source LIMIT 0" }
     }
 
     /// The rules as the rows of a `VALUES` list, with their names, schemas, tables and columns.
@@ -51,6 +54,12 @@ extension FeedStatements {
             return "(\(fields.joined(separator: ", ")))"
         }
         return rows.joined(separator: ", ")
+    }
+
+    /// The rules' names with each of their columns, as the rows of a `VALUES` list. A row of NULLs keeps the list from being empty.
+    var columnRows: String {
+        let rows = rules.flatMap { rule in rule.columns.map { "(\(literal(rule.name)), \(literal($0)))" } }
+        return (rows + ["(NULL, NULL)"]).joined(separator: ", ")
     }
 
     func table(of rule: ChangeFeed.Rule) -> String {

@@ -22,6 +22,7 @@ struct SQLiteStatements: FeedStatements {
     let changesTable = "peercache_changes"
     let versionsTable = "peercache_triggers"
     let rowAsJSON = "json_object('id', id, 'cache', CAST(cache AS TEXT), 'kind', CAST(kind AS TEXT), 'value', CAST(value AS TEXT))"
+    let identity = "SELECT json_quote('the file ' || file) AS value FROM pragma_database_list WHERE name = 'main'"
 
     func problem(with rule: ChangeFeed.Rule) -> String? {
         guard rule.schema != nil else { return nil }
@@ -32,6 +33,11 @@ struct SQLiteStatements: FeedStatements {
         "'\(doubling("'", in: text))'"
     }
 
+    /// A read in SQLite never aborts a writer, so the inspection never asks for this.
+    func readCommitted(_ query: String) -> String {
+        query
+    }
+
     /// SQLite may give a recreated trigger its old version, so each rule's last statement makes the feed clear the cache.
     var migration: [String] {
         let createChangesTable = """
@@ -40,7 +46,7 @@ struct SQLiteStatements: FeedStatements {
                 cache TEXT NOT NULL, kind TEXT NOT NULL, value TEXT
             )
             """
-        var statements = rules.flatMap(requireColumn) + [createChangesTable, createVersionsTable]
+        var statements = rules.flatMap(requireColumns) + [createChangesTable, createVersionsTable]
         for rule in rules {
             statements += dropTriggers(of: rule)
             statements += Event.allCases.map { createTrigger(for: rule, after: $0) }
@@ -55,6 +61,7 @@ struct SQLiteStatements: FeedStatements {
     var inspection: String {
         """
         WITH rules (rule_name, schema_name, table_name, column_name) AS (VALUES \(ruleRows)),
+        named_columns (owner_name, named_column) AS (VALUES \(columnRows)),
         triggers AS (
             SELECT rule_name, count(name) AS trigger_count, group_concat(sqlite_master.rowid) AS version FROM (SELECT DISTINCT * FROM rules)
             LEFT JOIN sqlite_master ON type = 'trigger' AND tbl_name = table_name COLLATE NOCASE AND name GLOB rule_name || '_*'
@@ -64,7 +71,10 @@ struct SQLiteStatements: FeedStatements {
             'name', rule_name,
             'problem', CASE
                 WHEN tables.name IS NULL THEN 'missingTable'
-                WHEN column_name IS NOT NULL AND columns.name IS NULL THEN 'missingColumn'
+                WHEN EXISTS (
+                    SELECT 1 FROM named_columns
+                    WHERE owner_name = rule_name AND named_column COLLATE NOCASE NOT IN (SELECT name FROM pragma_table_xinfo(table_name))
+                ) THEN 'missingColumn'
                 WHEN trigger_count < \(Event.allCases.count) THEN 'missingTrigger'
             END,
             'ambiguousType', CASE
@@ -88,11 +98,22 @@ struct SQLiteStatements: FeedStatements {
 
     private func createTrigger(for rule: ChangeFeed.Rule, after event: Event) -> String {
         """
-        CREATE TRIGGER \(rule.name)_\(event.rawValue) AFTER \(event.rawValue.uppercased()) ON \(table(of: rule)) BEGIN
+        CREATE TRIGGER \(rule.name)_\(event.rawValue) AFTER \(event.rawValue.uppercased()) ON \(table(of: rule))
+        \(condition(for: rule, after: event))BEGIN
             INSERT INTO \(changesTable) (cache, kind, value)
             \(selectChanges(for: rule, after: event));
         END
         """
+    }
+
+    /// SQLite cannot compare whole rows, so only a rule that watches columns skips any updates. The types are compared too, because
+    /// 1 equals 1.0.
+    private func condition(for rule: ChangeFeed.Rule, after event: Event) -> String {
+        guard event == .update, rule.watchedColumns != nil else { return "" }
+        let differences = rule.columns.map(identifier).map { column in
+            "OLD.\(column) COLLATE BINARY IS NOT NEW.\(column) OR typeof(OLD.\(column)) <> typeof(NEW.\(column))"
+        }
+        return "WHEN \(differences.joined(separator: " OR ")) "
     }
 
     /// A blob is written like PostgreSQL's `bytea`. The application's tag for a blob is unknown, so a tag's rule clears the cache instead.

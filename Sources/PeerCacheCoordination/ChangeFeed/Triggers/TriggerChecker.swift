@@ -10,18 +10,22 @@ final class TriggerChecker: Sendable {
 
     private static let unchecked =
         "the triggers could not be checked; check the database, the migration and the privileges of the feed's role"
+    private static let serializable =
+        "the feed's connection is SERIALIZABLE, so its polls can abort other transactions; run the migration"
 
     private let peer: CachePeer
     private let database: FeedDatabase
     private let table: FeedTable
+    private let scope: FeedScope
     /// The targets whose text may not match the application's, with the reason.
     private let ambiguities: Lock<[FeedBatch.Target: String]>
     private var monitor: FeedMonitor { table.monitor }
 
-    init(peer: CachePeer, database: FeedDatabase, table: FeedTable) {
+    init(peer: CachePeer, database: FeedDatabase, table: FeedTable, scope: FeedScope) {
         self.peer = peer
         self.database = database
         self.table = table
+        self.scope = scope
         let unknown = database.statements.rules.map { ($0.target, "the type of \($0.summary) could not be checked yet") }
         ambiguities = Lock(Dictionary(unknown) { first, _ in first })
     }
@@ -33,7 +37,11 @@ final class TriggerChecker: Sendable {
 
     /// Learns the columns' types before the first poll. Returns the last ID that the database has assigned, if that is known.
     func prepare() async throws -> Int64? {
-        try await inspect()?.first?.report.lastID
+        let reports = try await inspect()?.map(\.report) ?? []
+        if reports.contains(where: { $0.isOutdated == true }) {
+            monitor.foundOutdatedTriggers()
+        }
+        return reports.compactMap(\.lastID).min()
     }
 
     /// Runs until the task is cancelled.
@@ -50,7 +58,10 @@ final class TriggerChecker: Sendable {
     private func check() async throws -> [String] {
         guard let findings = try await inspect() else { return [Self.unchecked] }
         var problems: [String] = []
-        for (rule, report) in findings {
+        if findings.first?.report.isolation == .serializableWithoutProcedure {
+            problems.append(Self.serializable)
+        }
+        for (rule, report) in findings where scope.includes(cache: rule.target.cache) {
             // A rule for an unknown cache records no version, so it is reported at every check.
             let hasChanged = report.versionToRecord != report.recordedVersion
             guard hasChanged || report.problem != nil else { continue }
@@ -71,7 +82,7 @@ final class TriggerChecker: Sendable {
         return problems
     }
 
-    /// No further check runs until a hung query returns.
+    /// No further check runs while the feed waits for a hung query.
     private func reportUnchecked() {
         monitor.checkedTriggers(problems: [Self.unchecked])
     }

@@ -3,6 +3,7 @@ struct TriggerReport: Decodable, Sendable {
     enum Problem: String, Decodable {
         case missingTable
         case missingColumn
+        case virtualColumn
         case missingTrigger
         case disabledTrigger
         case hiddenRows
@@ -13,6 +14,8 @@ struct TriggerReport: Decodable, Sendable {
                 "the table does not exist; correct the rule, and run the migration"
             case .missingColumn:
                 "the column does not exist; correct the rule, and run the migration"
+            case .virtualColumn:
+                "a trigger cannot read a virtual generated column; declare the column as STORED"
             case .missingTrigger:
                 "a trigger is missing; run the migration"
             case .disabledTrigger:
@@ -21,6 +24,13 @@ struct TriggerReport: Decodable, Sendable {
                 "row-level security can hide changes from the feed; disable it on peercache_changes and peercache_triggers"
             }
         }
+    }
+
+    /// An isolation level of the feed's connection that would disturb the application's transactions.
+    enum Isolation: String, Decodable {
+        case serializable
+        /// The database also lacks the procedure with which the feed avoids that level.
+        case serializableWithoutProcedure
     }
 
     /// The rule's name.
@@ -32,8 +42,11 @@ struct TriggerReport: Decodable, Sendable {
     let version: String
     /// The version for which a feed has last cleared the cache.
     let recordedVersion: String?
-    /// The last ID that the table of changes has assigned, if the feed may read it.
+    /// The last ID that the rule's triggers can have assigned, if the feed may read it.
     let lastID: Int64?
+    /// Whether an earlier release has installed the triggers. Only PostgreSQL reports this.
+    let isOutdated: Bool?
+    let isolation: Isolation?
 
     /// It includes the problem, so that the cache is cleared once more if a problem ends without a change of the triggers.
     var versionToRecord: String { "\(version) \(problem?.rawValue ?? "intact")" }

@@ -8,20 +8,34 @@ struct Catalog: Sendable {
         case current
         /// This release adds the cache `offers`, which the script connects to hand-written triggers.
         case next
+        /// This release adds the cache `offers` with a rule that watches only the price.
+        case canary
         /// This release has only the rule for the products' IDs.
         case benchmark
+        /// This release keeps the feed's tables in their own schema.
+        case separate
+
+        private static var offersRule: ChangeFeed.Rule {
+            .key(schema: "public", table: "products", column: "id", cache: "offers").watching(["price"])
+        }
 
         var triggers: ChangeFeed.Triggers {
-            var rules: [ChangeFeed.Rule] = [.key(table: "products", column: "id", cache: "products")]
-            if self != .benchmark {
-                rules += [
-                    .key(table: "products", column: "name", cache: "names"),
-                    .key(table: "products", column: "code", cache: "codes"),
-                    .tag(table: "products", column: "category", prefix: "category:", cache: "lists"),
-                ]
-                rules += Samples.rules
+            let products = ChangeFeed.Rule.key(schema: "public", table: "products", column: "id", cache: "products")
+            let others: [ChangeFeed.Rule] = [
+                .key(table: "products", column: "name", cache: "names"),
+                .key(table: "products", column: "code", cache: "codes"),
+                .tag(table: "products", column: "category", prefix: "category:", cache: "lists"),
+            ]
+            switch self {
+            case .current, .next:
+                return .postgreSQL([products] + others + Samples.rules)
+            case .canary:
+                return .postgreSQL([products] + others + Samples.rules + [Self.offersRule])
+            case .benchmark:
+                return .postgreSQL([products])
+            case .separate:
+                return .postgreSQL(schema: "Feed's schema", [products, Self.offersRule])
             }
-            return .postgreSQL(rules)
         }
     }
 
@@ -52,7 +66,7 @@ struct Catalog: Sendable {
         names = prices("names", by: "name")
         codes = prices("codes", by: "code")
         samples = Samples(peer: peer, database: database)
-        offers = release == .next ? prices("offers", by: "id") : nil
+        offers = [.next, .canary].contains(release) ? prices("offers", by: "id") : nil
 
         lists = peer.cache("lists", key: Int.self, value: String.self, codec: .json, options: options) { category, _ in
             let query = "SELECT string_agg(id || ':' || price, ',' ORDER BY id) FROM products WHERE category = \(category)"

@@ -12,6 +12,8 @@ struct Commands: Sendable {
         /// Returns the nanoseconds of the machine's monotonic clock at which this instance first served the price.
         case awaitPrice(id: Int, price: String)
         case delayDeletions(isEnabled: Bool)
+        /// Makes the feed's next poll hang.
+        case hang
     }
 
     private struct Status: Encodable {
@@ -21,6 +23,8 @@ struct Commands: Sendable {
         var isHolder: Bool
         var rejectedRows: Int
         var triggerProblems: [String]
+        var triggerErrors: Int
+        var hasDatabaseMismatch: Bool
         var databaseFailures: Int
         var delayedDeletions: Int
     }
@@ -56,6 +60,9 @@ struct Commands: Sendable {
         case .delayDeletions(let isEnabled):
             connection.delaysDeletions.store(isEnabled, ordering: .relaxed)
             return isEnabled
+        case .hang:
+            connection.hangsNextPoll.store(true, ordering: .relaxed)
+            return true
         }
     }
 
@@ -69,6 +76,8 @@ struct Commands: Sendable {
             isHolder: feedStatus.isHolder,
             rejectedRows: feedStatus.rejectedRows,
             triggerProblems: feedStatus.triggerProblems,
+            triggerErrors: feedStatus.triggerErrors,
+            hasDatabaseMismatch: feedStatus.hasDatabaseMismatch,
             databaseFailures: feedStatus.databaseFailures,
             delayedDeletions: connection.delayedDeletions.load(ordering: .relaxed)
         )

@@ -42,7 +42,7 @@ final class Database: @unchecked Sendable {
     }
 
     private func execute(_ sql: String) throws -> [Row] {
-        let result = library.execute(connection, sql)
+        let result = library.execute(connection, sql, 0, nil, nil, nil, nil, 0)
         defer { library.clear(result) }
 
         guard LibPQ.successStatuses.contains(library.status(result)) else {

@@ -44,7 +44,7 @@ import UnixSignals
     }
 
     private static func exitWithUsage() -> Never {
-        FileHandle.standardError.write(Data("usage: peercache-feed-test current|next|benchmark CHECK_SECONDS|statements\n".utf8))
+        FileHandle.standardError.write(Data("usage: peercache-feed-test RELEASE CHECK_SECONDS|statements\n".utf8))
         exit(EX_USAGE)
     }
 }

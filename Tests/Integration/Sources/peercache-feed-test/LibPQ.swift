@@ -11,7 +11,12 @@ struct LibPQ: Sendable {
     let connect: @convention(c) (_ settings: Text) -> Handle
     let finish: @convention(c) (_ connection: Handle) -> Void
     let errorMessage: @convention(c) (_ connection: Handle) -> Text
-    let execute: @convention(c) (_ connection: Handle, _ sql: Text) -> Handle
+    /// Like most drivers, it uses the extended protocol, which allows only one statement.
+    let execute:
+        @convention(c) (
+            _ connection: Handle, _ sql: Text, _ parameterCount: Int32, _ types: Handle, _ values: Handle, _ lengths: Handle,
+            _ formats: Handle, _ resultFormat: Int32
+        ) -> Handle
     let status: @convention(c) (_ result: Handle) -> Int32
     let rowCount: @convention(c) (_ result: Handle) -> Int32
     let columnCount: @convention(c) (_ result: Handle) -> Int32
@@ -30,7 +35,7 @@ struct LibPQ: Sendable {
         connect = try function("PQconnectdb")
         finish = try function("PQfinish")
         errorMessage = try function("PQerrorMessage")
-        execute = try function("PQexec")
+        execute = try function("PQexecParams")
         status = try function("PQresultStatus")
         rowCount = try function("PQntuples")
         columnCount = try function("PQnfields")
