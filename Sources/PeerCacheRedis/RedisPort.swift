@@ -149,7 +149,7 @@ public final class RedisPort: Service, Sendable {
                     try channel.pipeline.syncOperations.addHandler(admit(channel))
                 }
             }
-            .bind(host: host, port: port).get()
+            .listen(on: host, port: port).get()
         state.withLock { $0.listener = listener }
     }
 

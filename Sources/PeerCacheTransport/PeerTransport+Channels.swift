@@ -56,8 +56,7 @@ extension PeerTransport {
             if let loop = configuration.group as? any SimulatedEventLoop {
                 return try loop.listen(at: address, childInitializer: initializeAccepted)
             }
-            let socketAddress = try SocketAddress(ipAddress: address.host, port: Int(address.port))
-            return try await makeServerBootstrap().bind(to: socketAddress).get()
+            return try await makeServerBootstrap().listen(on: address.host, port: Int(address.port)).get()
         } catch {
             throw BindError(address: configuration.bind, underlying: error)
         }

@@ -181,6 +181,11 @@ struct NodeCommand: AsyncParsableCommand {
         return settings
     }
 
+    static func main() async {
+        exitOnSignalsDuringStartup()
+        await main(nil)
+    }
+
     func run() async throws {
         // In `validate()`, this check would hide the parser's error for a misspelt option, because the option's value would count as stray.
         guard strayArguments.isEmpty else {

@@ -42,7 +42,7 @@ struct Shop {
 
         addLogin(to: router, sessions)
 
-        let app = Application(router: router, configuration: .init(address: .hostname("::", port: port)), services: [peer])
+        let app = Application(router: router, configuration: .init(address: .allInterfaces(port: port)), services: [peer])
         try await app.runService()
     }
 }

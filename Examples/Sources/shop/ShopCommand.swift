@@ -5,6 +5,7 @@ import Logging
 import NIOCore
 import PeerCache
 import PeerCacheCoordination
+import PeerCacheHummingbird
 import ServiceLifecycle
 import ShopAPI
 import UnixSignals
@@ -32,6 +33,11 @@ struct ShopCommand: AsyncParsableCommand {
 
     @OptionGroup var options: ShopOptions
 
+    static func main() async {
+        exitOnSignalsDuringStartup()
+        await main(nil)
+    }
+
     func run() async throws {
         let settings = try options.resolved()
         LoggingSystem.bootstrap(StreamLogHandler.standardError)
@@ -52,7 +58,7 @@ struct ShopCommand: AsyncParsableCommand {
         coordination.addRoutes(to: router)
         let server = Application(
             router: router,
-            configuration: .init(address: .hostname(settings.host, port: settings.port), serverName: "shop"),
+            configuration: .init(address: Self.httpAddress(settings), serverName: "shop"),
             onServerRunning: { channel in
                 let port = channel.localAddress?.port ?? settings.port
                 await Self.printAddresses(httpAddress: "\(settings.host):\(port)", peer: peer)
@@ -78,6 +84,10 @@ struct ShopCommand: AsyncParsableCommand {
         // View counters exist only in the cache. With this preset, it takes two crashes to lose an acknowledged increment.
         let views = peer.cache("views", key: Int.self, value: Int.self, options: .cacheOnly())
         return ShopRoutes(store: store, peer: peer, products: products, views: views)
+    }
+
+    private static func httpAddress(_ settings: ShopSettings) -> BindAddress {
+        settings.host == "::" ? .allInterfaces(port: settings.port) : .hostname(settings.host, port: settings.port)
     }
 
     private static func printAddresses(httpAddress: String, peer: CachePeer) async {

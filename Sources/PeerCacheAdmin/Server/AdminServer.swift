@@ -59,7 +59,7 @@ package final class AdminServer: Sendable {
             .childChannelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture { try configureConnection(channel) }
             }
-            .bind(host: host, port: port).get()
+            .listen(on: host, port: port).get()
 
         let isStopped = state.withLock { state in
             state.listener = listener

@@ -14,10 +14,12 @@ final class NodeProcess: @unchecked Sendable {
     private let process = Process()
     private let log = Lock("")
 
-    /// - Parameter program: the name of an executable that ``Programs`` can find.
-    init(_ options: [String], program: String = "peercache-node") throws {
-        process.executableURL = Programs.url(of: program)
-        process.arguments = ["--bind", "127.0.0.1:0", "--redis", "127.0.0.1:0"] + options
+    /// - Parameters:
+    ///   - program: The name of an executable that ``Programs`` can find.
+    ///   - launcher: A command that runs the program, which it receives as further arguments.
+    init(_ options: [String], program: String = "peercache-node", launcher: [String] = []) throws {
+        process.executableURL = URL(filePath: "/usr/bin/env")
+        process.arguments = launcher + [Programs.url(of: program).path, "--bind", "127.0.0.1:0", "--redis", "127.0.0.1:0"] + options
         let output = Pipe()
         let reader = Unchecked(self)
         process.standardError = output
@@ -57,6 +59,8 @@ final class NodeProcess: @unchecked Sendable {
         try await eventually("the node exits") { !process.isRunning }
     }
 
+    var id: pid_t { process.processIdentifier }
+    var exitStatus: Int32? { process.isRunning ? nil : process.terminationStatus }
     var text: String { log.withLock { $0 } }
     var isReady: Bool { text.contains("the node is ready") }
     /// The address on which the node listens for peers, or nil if the node has not logged the address yet.
