@@ -4,8 +4,18 @@ internal import PeerCacheQuorum
 
 /// The graceful shutdown, in which other peers take over this peer's keys.
 extension CachePeer {
-    /// How long a leaving peer waits for a new peer to start, if none of the current peers can take over its keys.
+    /// How long a leaving peer waits for a new peer to start, if no peer can take over its keys and discovery suggests none.
     private static let successorTimeout = TimeSpan.seconds(3)
+
+    private enum HandoffEnd {
+        /// No other peer needs this peer's values any more, or none could have taken them.
+        case complete
+        case cancelled
+        /// This peer is the last holder of cache-only values, and found no peer to take them.
+        case noSuccessor
+        /// Other peers were still taking over at `handOverTimeout`.
+        case timedOut
+    }
 
     /// Leaves the cluster so that other peers take over this peer's slots. Then finishes the requests in flight and stops the transport.
     func leave(_ transport: PeerTransport) async {
@@ -15,10 +25,9 @@ extension CachePeer {
         transport.leave()
         let deadline = ClusterClock.monotonicNow + TimeSpan(configuration.handOverTimeout)
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
-        let isHandoffComplete = await waitForHandoff(transport, others, deadline)
+        let end = await waitForHandoff(transport, others, deadline)
         // Determine the cause now, because every member is disconnected once the transport has stopped.
-        let cause = causeOfFailedHandoff
-        let wasLastHolder = isLastHolder
+        let cause = causeOfFailure(end, transport)
 
         let areRemovalsAcknowledged = await engine.removalRetrier.drain(within: .seconds(1))
         if !areRemovalsAcknowledged {
@@ -33,13 +42,13 @@ extension CachePeer {
         engine.cancelTasks()
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
-        if isHandoffComplete {
+        guard let cause else {
             cluster.logger.info("Cache peer has left", metadata: metadata)
             return
         }
         // A singleton's lease is not application data, and the next instance acquires a new one.
         let loss = engine.replicator.countUnreplicatedValues(ignoring: [LibraryCaches.singletons])
-        if wasLastHolder, loss.total == 0 {
+        if end == .noSuccessor, loss.total == 0 {
             cluster.logger.info("Cache peer has left", metadata: metadata)
             return
         }
@@ -49,13 +58,23 @@ extension CachePeer {
         )
     }
 
-    private var causeOfFailedHandoff: String {
-        if Task.isCancelled {
-            return "the task that called run() was cancelled; call stop() to hand off first"
+    /// Returns nil if the handoff is complete.
+    private func causeOfFailure(_ end: HandoffEnd, _ transport: PeerTransport) -> String? {
+        switch end {
+        case .complete:
+            nil
+        case .cancelled:
+            "the task that called run() was cancelled; call stop() to hand off first"
+        case .noSuccessor where transport.expectsSuccessor:
+            "no new peer responded within `handOverTimeout`; keep the last instance running until the new one is ready"
+        case .noSuccessor:
+            "no other peer was running; start the new instance before stopping the last one"
+        case .timedOut:
+            causeOfTimeout
         }
-        if isLastHolder {
-            return "no other peer was running; start the new instance before stopping the last one"
-        }
+    }
+
+    private var causeOfTimeout: String {
         if cluster.health.isCutOff {
             return "this peer could not reach a majority of its cluster"
         }
@@ -75,8 +94,8 @@ extension CachePeer {
         return "\(loss.total) unreplicated values, of which \(loss.cacheOnly) cannot be reloaded"
     }
 
-    /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
-    private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: MonotonicTime) async -> Bool {
+    /// Waits until the successors have fetched the values that only this peer stores.
+    private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: MonotonicTime) async -> HandoffEnd {
         // The slots to hand off are not known until the placement excludes this peer, so check `myIndex` first.
         func isHandedOff() -> Bool {
             let routing = cluster.routing
@@ -93,20 +112,33 @@ extension CachePeer {
             return isHandedOff() && !isLastHolder && cluster.routing.view?.version == version
         }
         func hasSuccessor() -> Bool {
-            // A last holder waits only for `successorTimeout`, even if a dead member might return.
+            // A last holder does not wait for a dead member that might return.
             !isHandedOff() && Self.mayHaveSuccessor(transport.view, others)
         }
-        while !isDone(), !Task.isCancelled, ClusterClock.monotonicNow < deadline {
+        // Members come and go during a rollout, so each result is returned at the check that establishes it.
+        var successorDeadline = ClusterClock.monotonicNow + Self.successorTimeout
+        while !isDone() {
+            let now = ClusterClock.monotonicNow
             if hasSuccessor() {
+                guard !Task.isCancelled else { return .cancelled }
+                guard now < deadline else { return .timedOut }
                 await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
-            } else {
-                let successorDeadline = min(deadline, ClusterClock.monotonicNow + Self.successorTimeout)
-                let hasChanged = await cluster.changes.wait(until: successorDeadline) { isDone() || hasSuccessor() }
-                guard hasChanged else { break }
+                successorDeadline = ClusterClock.monotonicNow + Self.successorTimeout
+                continue
             }
+            let isLastHolder = isLastHolder
+            if isLastHolder, now >= successorDeadline, transport.expectsSuccessor {
+                successorDeadline = now + Self.successorTimeout
+            }
+            let waitEnd = min(deadline, successorDeadline)
+            guard now < waitEnd, !Task.isCancelled else {
+                // Without a successor, as when the whole cluster stops, no handoff was possible, so only a last holder reports a loss.
+                guard isLastHolder else { return .complete }
+                return Task.isCancelled ? .cancelled : .noSuccessor
+            }
+            await cluster.changes.wait(until: waitEnd) { isDone() || hasSuccessor() }
         }
-        // Without a successor, as when the whole cluster stops, no handoff was possible, so only a last holder reports a loss.
-        return isDone() || (!hasSuccessor() && !isLastHolder)
+        return .complete
     }
 
     /// Whether the replicator, and perhaps the voters, already follow a placement that is newer than this routing. Their counts then say

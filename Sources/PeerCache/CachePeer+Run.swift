@@ -10,7 +10,8 @@ extension CachePeer {
     ///
     /// On shutdown, the peer announces that it is leaving and keeps serving for `leaveGrace`. It then waits until other peers have fetched
     /// the values that have no other replica. That wait lasts at most `handOverTimeout`. If all other peers are also leaving, the wait ends
-    /// after three seconds. If the task is cancelled, the peer leaves immediately and logs how many values were lost.
+    /// after three seconds, unless discovery lists a new peer. If the task is cancelled, the peer leaves immediately and logs how many
+    /// values were lost.
     ///
     /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.

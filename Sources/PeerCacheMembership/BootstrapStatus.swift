@@ -2,7 +2,7 @@ package import PeerCacheCore
 
 /// The reason why a peer that knows no other members should not yet assume that it is alone.
 package enum BootstrapStatus: Hashable, Sendable {
-    /// Discovery has not responded yet, or some of the discovered addresses have not been tried.
+    /// Discovery has not responded yet, some of the discovered addresses have not been tried, or a predecessor may be about to dial.
     case searching
     /// Discovery does not list this peer yet, so other newly started peers may be missing too.
     case unlisted

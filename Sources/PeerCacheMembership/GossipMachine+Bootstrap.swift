@@ -21,7 +21,10 @@ extension GossipMachine {
         if discoveryRespondedAt == nil {
             return .undiscovered
         }
-        return isProbablyUnlisted ? .unlisted : nil
+        if isProbablyUnlisted {
+            return .unlisted
+        }
+        return isWaitingForPredecessor ? .searching : nil
     }
 
     /// Whether this peer is still searching for its cluster. It must not serve any slot during the search.
@@ -32,7 +35,7 @@ extension GossipMachine {
         if let bootstrapStatus {
             return bootstrapStatus.isSearching
         }
-        guard stage == .joined, hasAddressesToTry || isWaitingForFirstContactToDial else { return false }
+        guard stage == .joined, hasAddressesToTry || isWaitingForFirstContactToDial || isWaitingForPredecessor else { return false }
         return !knowsEstablishedMember
     }
 
@@ -71,7 +74,7 @@ extension GossipMachine {
 
     /// Whether the discovery result may date from before this peer started. Name servers cache responses, even "no such name". If the
     /// result lists this peer's host, it is recent enough to include every peer that started earlier.
-    private var mayBeUnlisted: Bool {
+    var mayBeUnlisted: Bool {
         if !hasDiscovered {
             return true
         }

@@ -34,12 +34,17 @@ extension GossipMachine {
         searchEndsAt = now + configuration.searchTimeout
         resolveAt = now
         retryAt = now + random.jittered(configuration.retryEvery)
+        if configuration.expectsOwnAddressInDiscovery {
+            predecessorWaitEndsAt = now + Self.predecessorWait
+        }
     }
 
     private mutating func leave() {
         guard stage == .idle || stage == .joined else { return }
+        if stage == .joined {
+            beginSuccessorSearch()
+        }
         stage = .leaving
-        resolveAt = nil
         retryAt = nil
         raiseIncarnation(above: me.incarnation)
         broadcast(me.id)

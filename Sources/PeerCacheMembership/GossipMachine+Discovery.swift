@@ -4,13 +4,24 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// The discovery interval at startup, until discovery lists the other peers.
     static let resolveEverySearching = Duration.seconds(1)
+    /// How long the addresses of a stale result get to respond before the next lookup. Calls are waiting meanwhile, so this is short.
+    private static let firstContactWait = Duration.milliseconds(250)
 
     mutating func resolve() {
-        effects.append(.resolve)
+        // A leaving peer keeps this timer running while it has a successor, because the successor may leave too.
+        if usesDiscovery {
+            effects.append(.resolve)
+        }
+        if isSeekingSuccessor {
+            scheduleSeedRefresh()
+        }
         resolveAt = now + random.jittered(resolvePeriod)
     }
 
     private var resolvePeriod: Duration {
+        if stage == .leaving {
+            return Self.resolveEveryLeaving
+        }
         if !hadContact || !hasOtherPresentMember {
             return configuration.resolveEveryAlone
         }
@@ -39,8 +50,12 @@ extension GossipMachine {
         if !failed || !addresses.isEmpty {
             seeds.updateAll { _, seed in seed.isListed = !addresses.isEmpty }
         }
+        if !mayBeUnlisted {
+            hasBeenListed = true
+        }
         if needsEarlyLookup, let due = resolveAt {
-            let delay = random.jittered(Self.resolveEverySearching)
+            let isFirstRetry = needsUncachedDiscovery && discoveryRespondedAt == now
+            let delay = random.jittered(isFirstRetry ? Self.firstContactWait : Self.resolveEverySearching)
             resolveAt = min(due, now + delay)
         }
     }
@@ -62,7 +77,7 @@ extension GossipMachine {
     }
 
     private mutating func updateSeeds(with addresses: [PeerAddress]) {
-        guard stage == .joined else { return }
+        guard usesDiscovery else { return }
         let isReplaced = replaceSeeds(with: addresses)
         guard isReplaced else { return }
         refreshSeeds()

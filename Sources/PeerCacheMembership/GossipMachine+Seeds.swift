@@ -6,6 +6,7 @@ extension GossipMachine {
     private static let refreshDelay = Duration.milliseconds(50)
     private static let longListRefreshDelay = Duration.milliseconds(500)
     private static let shortSeedListMax = 64
+    private static let staleCandidateDialsMax = 16
 
     // MARK: Matching seeds to members
 
@@ -37,11 +38,12 @@ extension GossipMachine {
     private func makeSeed(at address: PeerAddress) -> Seed {
         let cooldownEnd = foreignAddresses[address]?.retryAt ?? now
         let rank = publicHash("\(me.id) \(address)")
-        return Seed(dialAt: max(now, cooldownEnd), backoff: configuration.backoffMin, rank: rank)
+        let isNew = !seeds.isEmpty || stage == .leaving
+        return Seed(dialAt: max(now, cooldownEnd), backoff: configuration.backoffMin, rank: rank, isNew: isNew)
     }
 
     mutating func scheduleSeedRefresh() {
-        guard seedsAt == nil, stage == .joined, !seeds.isEmpty else { return }
+        guard seedsAt == nil, usesDiscovery, !seeds.isEmpty else { return }
         let delay = seeds.count <= Self.shortSeedListMax ? Self.refreshDelay : Self.longListRefreshDelay
         seedsAt = now + delay
     }
@@ -60,6 +62,7 @@ extension GossipMachine {
             }
             if seed.isKnown {
                 seed.failure = nil
+                seed.isNew = false
             }
         }
     }
@@ -68,9 +71,9 @@ extension GossipMachine {
 
     /// Dials each discovered address that is not yet matched to a member, if its dial is due. Schedules the next attempt. O(addresses).
     mutating func dialSeeds() {
-        guard stage == .joined, !seeds.isEmpty else { return }
+        guard usesDiscovery, !seeds.isEmpty else { return }
         let candidateDials = dials.values.count { $0.target == .candidate }
-        var availableDials = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
+        var availableDials = min(candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
 
         while availableDials > 0, let (address, seed) = nextSeed() {
             guard seed.dialAt <= now else {
@@ -86,6 +89,11 @@ extension GossipMachine {
         if let firstCooldownEnd = cooldownEnds.min() {
             scheduleSeedDials(at: firstCooldownEnd)
         }
+    }
+
+    /// Dials to the addresses of a stale result run into their timeout, and must not hold up the dials to current addresses.
+    private var candidateDialsMax: Int {
+        needsUncachedDiscovery ? max(configuration.candidateDialsMax, Self.staleCandidateDialsMax) : configuration.candidateDialsMax
     }
 
     private mutating func scheduleSeedDials(at time: Instant) {
@@ -133,6 +141,9 @@ extension GossipMachine {
     /// Backs off from the dial's address if it is a seed.
     mutating func postponeSeedDial(_ dial: Dial, atLeast pause: Duration) {
         guard var seed = seeds[dial.address] else { return }
+        if stage == .leaving {
+            seed.backoff = min(seed.backoff, Self.successorDialInterval)
+        }
         let jitter = jitter(forBackoff: seed.backoff)
         seed.dialAt = now + max(pause, seed.backoff) + jitter
         seed.backoff = min(configuration.backoffMax, seed.backoff * 2)

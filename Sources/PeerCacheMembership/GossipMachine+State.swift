@@ -210,6 +210,8 @@ extension GossipMachine {
         var isKnown = false
         /// Whether discovery still lists the address. Seeds outlast an empty result.
         var isListed = true
+        /// Whether the address was missing from the first discovery result, and has not been matched to a member since it appeared.
+        var isNew = false
         var failure: Failure?
     }
 

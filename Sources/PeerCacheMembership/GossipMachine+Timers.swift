@@ -23,6 +23,7 @@ extension GossipMachine {
         include(retryAt)
         include(syncAt)
         include(seedsAt)
+        include(predecessorWaitEndsAt)
         return earliest == .distantFuture ? nil : Instant(monotonic: earliest)
     }
 
@@ -48,6 +49,9 @@ extension GossipMachine {
         }
         if isDue(syncAt) {
             syncWithRandomMember()
+        }
+        if isDue(predecessorWaitEndsAt) {
+            predecessorWaitEndsAt = nil
         }
         if isDue(seedsAt) {
             seedsAt = nil

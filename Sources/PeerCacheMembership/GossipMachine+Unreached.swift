@@ -36,7 +36,8 @@ extension GossipMachine {
 
     /// Records a failed dial, if its address is a seed. O(members).
     mutating func recordSeedFailure(at address: PeerAddress, outcome: ConnectionOutcome) {
-        guard var seed = seeds[address], !seed.isKnown else { return }
+        // A leaving peer expects its dials to fail until its successor listens.
+        guard stage == .joined, var seed = seeds[address], !seed.isKnown else { return }
         let occupant = latestOccupant(of: address, seed)
         let cause = Self.cause(of: outcome, at: address)
         let isExpectedRefusal = occupant == .exited && cause == .refused

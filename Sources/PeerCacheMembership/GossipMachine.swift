@@ -98,6 +98,8 @@ package struct GossipMachine: Sendable {
     var hadContact: Bool { firstContactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
+    /// Whether a discovery result has ever been recent enough to list this peer.
+    var hasBeenListed = false
     /// When discovery first responded, even with "no such name". If no lookup has succeeded yet, any other failure resets this to `nil`.
     var discoveryRespondedAt: Instant?
     /// When this peer began to look for its cluster.
@@ -149,6 +151,7 @@ package struct GossipMachine: Sendable {
     var retryAt: Instant?
     var syncAt: Instant?
     var seedsAt: Instant?
+    var predecessorWaitEndsAt: Instant?
 
     /// The time from which periodic maintenance looks for idle connections again.
     var idleCheckAt: Instant?

@@ -1,4 +1,5 @@
 internal import Logging
+internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
@@ -10,6 +11,9 @@ private struct DiscoveryTimeout: Error, CustomStringConvertible {
 
 /// Runs the application's discovery code whenever the membership protocol asks for addresses.
 extension PeerTransport {
+    /// An unanswered query blocks one of the resolver's threads, so repeating it at once would starve the ordinary lookups.
+    private static let pauseAfterUncachedFailure = TimeSpan.seconds(10)
+
     /// Runs the background work until it is cancelled: discovery when requested, certificate reloading and file descriptor monitoring.
     package func run() async {
         async let renewals: Void? = configuration.tls?.reloadPeriodically()
@@ -21,12 +25,14 @@ extension PeerTransport {
     private func runDiscovery() async {
         guard let discovery = configuration.discovery else { return }
         var hasFailed = false
+        var uncachedPauseEnd = MonotonicTime.distantPast
         for await _ in discoveryRequests {
             do {
                 let found = try await discover(using: discovery)
                 hasFailed = false
                 await confirmAddress(discovered: found)
-                membership?.handle(.discovered(found, failed: false))
+                let uncached = await discoverUncachedIfNeeded(pausedUntil: &uncachedPauseEnd)
+                membership?.handle(.discovered(found + uncached, failed: false))
             } catch {
                 if Task.isCancelled {
                     return
@@ -36,6 +42,26 @@ extension PeerTransport {
                 hasFailed = true
             }
         }
+    }
+
+    /// Returns further addresses if the ordinary result may be stale. Errors are ignored, because most name servers have no such records.
+    private func discoverUncachedIfNeeded(pausedUntil pauseEnd: inout MonotonicTime) async -> [PeerAddress] {
+        guard ClusterClock.monotonicNow >= pauseEnd else { return [] }
+        guard let source = configuration.uncachedDiscovery, membership?.needsUncachedDiscovery == true else { return [] }
+        let found: [PeerAddress]
+        do {
+            found = try await source()
+        } catch {
+            let resolutionError = error as? AddressResolutionError
+            found = resolutionError?.found ?? []
+            if resolutionError?.isNameUnknown != true {
+                pauseEnd = ClusterClock.monotonicNow + Self.pauseAfterUncachedFailure
+            }
+        }
+        // Each address can have its own age. This peer's address must therefore not count as proof that the result is recent.
+        let devices = (try? System.enumerateDevices()) ?? []
+        let ownHosts = devices.compactMap { $0.address?.ipAddress }
+        return found.filter { !ownHosts.contains($0.host) && $0.host != configuration.advertisedHost }
     }
 
     /// Logs the failure, and passes on the addresses that were found despite it.

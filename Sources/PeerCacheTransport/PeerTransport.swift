@@ -121,6 +121,9 @@ package final class PeerTransport: Sendable {
     /// Whether this peer is still searching for its cluster.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
 
+    /// Whether this peer is leaving without a successor, and discovery suggests that one is starting.
+    package var expectsSuccessor: Bool { membership?.expectsSuccessor == true }
+
     // MARK: Lifetime
 
     /// Starts listening, and joins the cluster in the background.

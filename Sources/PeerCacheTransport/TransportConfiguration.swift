@@ -27,6 +27,8 @@ package struct TransportConfiguration: Sendable {
     /// This peer's record. Its address is filled in after binding.
     package var record: MemberRecord
     package var discovery: DiscoverySource?
+    /// Finds the same peers with a query that is rarely made, so that a name server is unlikely to have cached its response.
+    package var uncachedDiscovery: DiscoverySource?
     /// The names of regions that run their own clusters. Peers from these regions must not join this cluster.
     package var otherRegions: Set<String> = []
     /// The timeout for discovery. If discovery takes longer, it is cancelled and retried later.

@@ -99,6 +99,13 @@ extension CachePeer {
             logger.info("Running as the only instance in development mode; further instances of this user and checkout will join it")
             return
         }
+        if cluster.lifecycle.transport?.isSearching == true {
+            logger.warning(
+                "No other peers found yet; still searching. If this continues, compare `discovery`, `cluster` and `security` on all peers",
+                metadata: [LogKey.address.rawValue: "\(sources)"]
+            )
+            return
+        }
         logger.warning(
             "No other peers found; running as a single node. If unexpected, compare `discovery`, `cluster` and `security` on all peers",
             metadata: [LogKey.address.rawValue: "\(sources)"]

@@ -43,6 +43,7 @@ extension CachePeerConfiguration {
 
         var transport = try makeTransport(me: me, security: security, hashKey: hashKey)
         transport.discovery = source
+        transport.uncachedDiscovery = discovery.uncachedSource
         // The `OwnershipDriver` decides when a peer that may find an existing cluster takes its weight.
         if source != nil, role == .peer {
             transport.record.weight = 0
@@ -51,6 +52,8 @@ extension CachePeerConfiguration {
 
         var replica = ReplicaConfiguration()
         replica.transferBytesPerSecond = transferRate.bytes
+        // No member owns any slot while a last holder waits for its successor, and its copies must still be usable afterwards.
+        replica.ownerlessLimit = max(replica.ownerlessLimit, handOverTimeout)
 
         // Strict caches require `minimumPeers`. If it is nil, pass a count that is never reached, so that they never become available.
         var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)

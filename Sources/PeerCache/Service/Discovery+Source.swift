@@ -3,6 +3,8 @@ internal import PeerCacheEngine
 extension CachePeerConfiguration.Discovery {
     /// The maximum length of a DNS name in its text form.
     static let dnsNameBytesMax = 253
+    /// The ordinary result waits for the uncached lookup, so a name server that ignores that lookup must not delay it for long.
+    private static let uncachedLookupTimeout = Duration.milliseconds(500)
 
     /// Whether discovery uses one DNS name, which is expected to list the address of every peer.
     var isDNS: Bool {
@@ -51,6 +53,17 @@ extension CachePeerConfiguration.Discovery {
                 var error = AddressResolutionError(host: invalid, reason: "use \"host:port\"", isNameUnknown: false)
                 error.found = found
                 throw error
+            }
+        }
+    }
+
+    /// Looks up the SRV records of the `.dns` name. Kubernetes lists the same pods there, but caches that response separately.
+    var uncachedSource: DiscoverySource? {
+        guard case .dns(let name, let port) = kind, let port = UInt16(exactly: port) else { return nil }
+        return {
+            // The records have all ports of the service, and only the configured one is the peer port.
+            try await AddressResolver.services(of: name, within: Self.uncachedLookupTimeout) { host, _ in
+                try AddressResolver.systemLookUp(host, port)
             }
         }
     }

@@ -63,6 +63,8 @@ final class MembershipDriver: Sendable {
     var unreachedAddresses: [UnreachedAddress] { state.withLock { $0.machine.unreachedAddresses } }
 
     var isSearching: Bool { state.withLock { $0.machine.isSearching } }
+    var expectsSuccessor: Bool { state.withLock { $0.machine.expectsSuccessor } }
+    var needsUncachedDiscovery: Bool { state.withLock { $0.machine.needsUncachedDiscovery } }
 
     var healthScore: Int { state.withLock { $0.machine.healthScore } }
 

@@ -18,7 +18,7 @@ struct DeployedPeer: Sendable {
     let log: RecordedLog
     private let task: Task<Void, any Error>
 
-    private init(host: String, seeds: [String]) throws {
+    private init(host: String, seeds: [String], configure: (inout CachePeerConfiguration) -> Void) throws {
         let log = RecordedLog()
         var configuration = testConfiguration(seeds: seeds)
         configuration.bind.host = host
@@ -27,6 +27,7 @@ struct DeployedPeer: Sendable {
         configuration.transferRate = .bytes(64 << 10)
         configuration.handOverTimeout = Self.handOverTimeout
         configuration.logger = log.logger
+        configure(&configuration)
         let peer = try CachePeer(configuration: configuration)
         self.peer = peer
         self.log = log
@@ -36,10 +37,14 @@ struct DeployedPeer: Sendable {
     }
 
     /// Call this only in a simulated test, where `host` belongs to the in-memory network.
-    static func run(host: String = "127.0.0.1", joining seed: DeployedPeer? = nil, _ body: (DeployedPeer) async throws -> Void) async throws
-    {
+    static func run(
+        host: String = "127.0.0.1",
+        joining seed: DeployedPeer? = nil,
+        configure: (inout CachePeerConfiguration) -> Void = { _ in },
+        _ body: (DeployedPeer) async throws -> Void
+    ) async throws {
         let seeds = [seed?.peer.address].compactMap { $0 }
-        let deployed = try DeployedPeer(host: host, seeds: seeds)
+        let deployed = try DeployedPeer(host: host, seeds: seeds, configure: configure)
         defer { deployed.task.cancel() }
         try await eventually("the peer listens") { deployed.peer.address != nil }
         try await body(deployed)
