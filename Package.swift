@@ -133,7 +133,7 @@ let modules: [Target] = [
     .executableTarget(
         name: "peercache-node",
         dependencies: [
-            "PeerCache", "PeerCacheCore", "PeerCacheRedis", logging, lifecycle, configuration, unixSignals,
+            "CPeerCacheHeap", "PeerCache", "PeerCacheCore", "PeerCacheRedis", logging, lifecycle, configuration, unixSignals,
             product("ArgumentParser", of: "swift-argument-parser", trait: "Node"),
         ]
     ),

@@ -11,6 +11,9 @@ extension CachePeer {
     package var memoryBytes: Int { configuration.memory.bytes }
     /// The maximum size of a cached value, in bytes.
     package var valueBytesMax: Int { cluster.valueBytesMax }
+
+    /// The share of `memory` for connection buffers.
+    package var bufferBytes: Int { configuration.memoryBudget.bufferBytes }
     package var valueLimitDescription: String { cluster.valueLimitDescription }
     /// The cluster's time. Reading it takes a lock.
     package var clusterTime: WallTime { cluster.time }

@@ -23,7 +23,7 @@ package struct MemoryBudget: Sendable {
 
     /// The memory that the near cache and the sharer directory have together.
     private var nearCachingBytes: Int { totalBytes / 8 }
-    private var bufferBytes: Int { totalBytes / 8 }
+    package var bufferBytes: Int { totalBytes / 8 }
     package var storeBytes: Int { totalBytes - nearCachingBytes - bufferBytes }
     /// The size of the largest value that the store's share allows.
     package var valueBytesMax: Int { storeBytes / 8 }

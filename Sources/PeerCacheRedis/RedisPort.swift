@@ -88,6 +88,7 @@ public final class RedisPort: Service, Sendable {
 
         var limits = ServerLimits()
         limits.connectionsMax = connectionsMax
+        limits.clientBytesMax = peer.bufferBytes
         limits.valueBytesMax = peer.valueBytesMax
         limits.valueLimitMessage = peer.valueLimitDescription
 

@@ -1,5 +1,6 @@
 #if Node
 import ArgumentParser
+import CPeerCacheHeap
 import Configuration
 import Logging
 import PeerCache
@@ -181,8 +182,12 @@ struct NodeCommand: AsyncParsableCommand {
         return settings
     }
 
+    /// By default, glibc keeps freed blocks of up to 32 MiB for each thread, so large values could exceed the container's memory limit.
+    private static let mappedBlockBytesMin: CInt = 1 << 20
+
     static func main() async {
         exitOnSignalsDuringStartup()
+        peercache_map_large_blocks(mappedBlockBytesMin)
         await main(nil)
     }
 

@@ -19,7 +19,7 @@ struct Transaction: Sendable {
     let checkpoint: Session.Checkpoint
     var watched: WatchedKeys?
     private(set) var parts: [Work] = []
-    private var bytes = 0
+    private(set) var bytes = 0
     private var usesKeys = false
     private var usesWholeDatabase = false
     /// Whether a command was rejected while it was being queued. If so, `EXEC` discards the transaction.
@@ -48,6 +48,13 @@ struct Transaction: Sendable {
             )
         }
         parts.append(work)
+    }
+
+    /// Frees the queued commands, and makes `EXEC` fail.
+    mutating func abort() {
+        parts = []
+        bytes = 0
+        hasQueueError = true
     }
 
     /// The keys that the transaction uses, or nil if the transaction must wait for all of the client's earlier commands.

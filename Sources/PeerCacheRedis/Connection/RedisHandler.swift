@@ -35,8 +35,6 @@ final class RedisHandler: ChannelInboundHandler {
     private static let writeTimeout = TimeAmount.seconds(60)
     /// How long a closing connection waits for its last replies to be sent.
     private static let closeTimeout = TimeAmount.seconds(10)
-    /// This much of a partially received command does not count towards the server's input limit.
-    private static let uncountedInputBytes = 64 << 10
 
     private let server: RedisServer
     private let tasks: TaskOwner
@@ -52,10 +50,19 @@ final class RedisHandler: ChannelInboundHandler {
     private var rollback: Session.Checkpoint?
     /// The batches that are still being filled. They start after the available input has been parsed.
     private var batches: [CommandBatch] = []
-    /// This connection's share of ``RedisServer/inputBytes``.
-    private var countedBytes = 0
-    /// The total size of the commands that are running in tasks or waiting in `batches`.
+    /// The reads that wait for memory, oldest first. No further command starts until they have run again.
+    private var postponed: [PostponedRead] = []
+    private var memory: MemoryShare
+    /// The size of the command that is being received.
+    private var partialBytes = 0
+    /// The size of the command that has been parsed but not started, including its transaction if it is `EXEC`.
+    private var parsedBytes = 0
+    /// The total size of the commands that are running in tasks or waiting in `batches` or `postponed`.
     private var inFlightBytes = 0
+    /// The postponed read that is running again, with the expected size of its replies.
+    private var repeatedRead: (firstNumber: Int, replyBytes: Int)?
+    /// The total size of the large writes that the channel has not finished.
+    private var unsentBytes = 0
     private var window = CommandWindow()
     private var isWritable = true
     private var isReading = true
@@ -63,11 +70,14 @@ final class RedisHandler: ChannelInboundHandler {
     private var processing = Processing.idle
     /// The timer that closes the connection after `writeTimeout` or `closeTimeout`. Only one of the two runs at a time.
     private var closeTimer: Scheduled<Void>?
+    /// Runs while this connection has the turn in the ``ClientMemory``.
+    private var turnTimer: Scheduled<Void>?
 
     init(server: RedisServer, tasks: TaskOwner, session: Session) {
         self.server = server
         self.tasks = tasks
         self.session = session
+        memory = MemoryShare(of: server.memory)
         parser = RespParser(limits: session.isAuthenticated ? server.limits.parser : .unauthenticated)
     }
 
@@ -108,11 +118,11 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// Schedules a timeout that closes the connection unless the client reads some of its pending replies.
     private func scheduleWriteTimeout(_ context: ChannelHandlerContext) {
-        let unsent = Self.unsentBytes(context)
+        let unsent = Self.bufferedBytes(context)
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         closeTimer = context.eventLoop.scheduleTask(in: Self.writeTimeout) {
             let (handler, context) = bound.value
-            if Self.unsentBytes(context) < unsent {
+            if Self.bufferedBytes(context) < unsent {
                 handler.scheduleWriteTimeout(context)
             } else {
                 context.close(promise: nil)
@@ -120,7 +130,7 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
-    private static func unsentBytes(_ context: ChannelHandlerContext) -> Int {
+    private static func bufferedBytes(_ context: ChannelHandlerContext) -> Int {
         (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
     }
 
@@ -130,7 +140,15 @@ final class RedisHandler: ChannelInboundHandler {
         blocked = nil
         closeTimer?.cancel()
         input = ByteBuffer()
-        updateInputBytes(0)
+        partialBytes = 0
+        parsedBytes = 0
+        session.transaction = nil
+        for read in postponed {
+            inFlightBytes -= read.commandBytes
+        }
+        postponed = []
+        queue = ReplyQueue()
+        countMemory(context)
         context.fireChannelInactive()
     }
 
@@ -148,9 +166,10 @@ final class RedisHandler: ChannelInboundHandler {
 
     // MARK: Commands
 
-    private var canStartCommand: Bool {
-        guard isWritable, blocked == nil, rollback == nil else { return false }
-        return queue.count < window.size && queue.waitingBytes < Self.queuedReplyBytesMax && inFlightBytes < Self.inFlightBytesMax
+    private func canStartCommand(_ context: ChannelHandlerContext) -> Bool {
+        guard isWritable, blocked == nil, rollback == nil, postponed.isEmpty, queue.count < window.size else { return false }
+        guard queue.waitingBytes < Self.queuedReplyBytesMax, inFlightBytes < Self.inFlightBytesMax else { return false }
+        return hasMemoryForCommand(context)
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
@@ -165,9 +184,10 @@ final class RedisHandler: ChannelInboundHandler {
             flush(context)
             let needsInput = parseAndDispatch(context)
             startBatches(context)
+            repeatPostponedReads(context)
             flush(context)
             // If commands are still buffered, run another iteration, because no other event would start them.
-            if !needsInput, phase == .open, canStartCommand {
+            if !needsInput, phase == .open, canStartCommand(context) {
                 processing = .needsPass
             }
         }
@@ -176,25 +196,26 @@ final class RedisHandler: ChannelInboundHandler {
         if input.readableBytes == 0 {
             input = ByteBuffer()
         }
-        setAutoRead(context, phase != .open || canStartCommand)
+        countMemory(context)
+        setAutoRead(context, phase != .open || canStartCommand(context))
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
     private func parseAndDispatch(_ context: ChannelHandlerContext) -> Bool {
-        while phase == .open, canStartCommand {
+        while phase == .open, canStartCommand(context) {
             do throws(ProtocolError) {
                 guard try parser.next(&input) else {
-                    try countInput()
+                    partialBytes = input.readableBytes
                     return true
                 }
             } catch {
-                respond(.error("ERR Protocol error: \(error.reason)"))
+                respond(.error("ERR Protocol error: \(error.reason)"), context)
                 startDraining(context)
                 return true
             }
             server.commands.wrappingAdd(1, ordering: .relaxed)
             let wasAuthenticated = session.isAuthenticated
-            perform(session.interpret(parser.command, server), context)
+            dispatchParsedCommand(context)
             if session.isAuthenticated != wasAuthenticated {
                 parser.limits = session.isAuthenticated ? server.limits.parser : .unauthenticated
             }
@@ -205,10 +226,32 @@ final class RedisHandler: ChannelInboundHandler {
         return false
     }
 
+    private func dispatchParsedCommand(_ context: ChannelHandlerContext) {
+        let work = session.interpret(parser.command, server)
+        partialBytes = 0
+        parsedBytes = parser.command.bytes.readableBytes
+        if MemoryShare.isLarge(parsedBytes) {
+            // The parser and the rest of the input share the command's storage, and would keep it after the command has finished.
+            parser.releaseCommand()
+            input = input.withUnsafeReadableBytes { ByteBuffer(bytes: $0) }
+        }
+        if case .transaction(let transaction) = work {
+            parsedBytes += transaction.bytes
+        }
+        dispatch(work, context)
+    }
+
+    private func dispatch(_ work: Work, _ context: ChannelHandlerContext) {
+        perform(work, context)
+        if blocked == nil {
+            parsedBytes = 0
+        }
+    }
+
     private func perform(_ work: Work, _ context: ChannelHandlerContext) {
         switch work {
         case .reply(let reply):
-            respond(reply)
+            respond(reply, context)
         case .keys(let plan, let database) where plan.steps.count > 1 && !plan.isRead:
             var command = AtomicCommand(plan, database: database)
             command.runWithoutLocks = { [server] in await server.runner(database).runWithoutLocks(plan) }
@@ -235,7 +278,7 @@ final class RedisHandler: ChannelInboundHandler {
             performTransaction(transaction, context)
         case .close(let reply):
             if let reply {
-                respond(reply)
+                respond(reply, context)
             }
             startDraining(context)
         }
@@ -258,16 +301,23 @@ final class RedisHandler: ChannelInboundHandler {
             }
         }
         var progress = KeyRunner.Progress()
-        if let reply = runner.runNow(plan, &progress) {
-            respond(reply)
+        let reply = runner.runNow(plan, &progress)
+        let replyBytes = reply?.byteCount ?? 0
+        let mustPostpone = MemoryShare.isLarge(replyBytes) && plan.isRead && !server.memory.fits(replyBytes)
+        if let reply, !mustPostpone {
+            respond(reply, context)
             return
         }
 
         let keyAccess = queue.isEmpty ? ReplyQueue.Access(plan, database: database) : access
-        if let kind = plan.batchKind {
+        let read: RepeatableRead? = plan.isRead ? .plan(plan, database: database) : nil
+        if let read, mustPostpone {
+            let number = register(keyAccess)
+            postpone(PostponedRead(read: read, numbers: [number], commandBytes: parsedBytes, replyBytes: replyBytes))
+        } else if let kind = plan.batchKind {
             addToBatch(plan.steps[0], kind: kind, database: database, access: keyAccess)
         } else {
-            start(keyAccess, context) { [progress] in await runner.run(plan, progress) }
+            start(keyAccess, repeatable: read, context) { [progress] in await runner.run(plan, progress) }
         }
     }
 
@@ -288,25 +338,33 @@ final class RedisHandler: ChannelInboundHandler {
         start(access, context) { [server] in await transaction.run(server) }
     }
 
-    private func respond(_ reply: Reply) {
+    private func respond(_ reply: Reply, _ context: ChannelHandlerContext) {
         if queue.isEmpty {
-            output.write(reply, session.version)
+            write(reply, session.version, context)
         } else {
             queue.add(reply, session.version)
         }
     }
 
-    private func start(_ access: ReplyQueue.Access, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> Reply) {
-        let byteCount = parser.command.bytes.readableBytes
-        inFlightBytes += byteCount
-        let number = queue.start(access, session.version)
-        startTask(answering: [number], byteCount: byteCount, context) { [await body()] }
+    /// Marks the parsed command as in flight, and returns its sequence number.
+    private func register(_ access: ReplyQueue.Access) -> Int {
+        inFlightBytes += parsedBytes
+        return queue.start(access, session.version)
+    }
+
+    private func start(
+        _ access: ReplyQueue.Access,
+        repeatable read: RepeatableRead? = nil,
+        _ context: ChannelHandlerContext,
+        _ body: @escaping @Sendable () async -> Reply
+    ) {
+        let number = register(access)
+        startTask(answering: [number], byteCount: parsedBytes, repeatable: read, context) { [await body()] }
     }
 
     private func addToBatch(_ step: KeyStep, kind: CommandBatch.Kind, database: Int, access: ReplyQueue.Access) {
-        let byteCount = parser.command.bytes.readableBytes
-        inFlightBytes += byteCount
-        let number = queue.start(access, session.version)
+        let byteCount = parsedBytes
+        let number = register(access)
 
         if let index = batches.firstIndex(where: { $0.kind == kind && $0.database == database }) {
             batches[index].append(step, number: number, byteCount: byteCount)
@@ -321,29 +379,49 @@ final class RedisHandler: ChannelInboundHandler {
         // Loop until no batch is left. A batch that fails to start can unblock a waiting command, and that command may open a new batch.
         while let batch = batches.popLast() {
             let runner = server.runner(batch.database)
-            startTask(answering: batch.sequenceNumbers, byteCount: batch.byteCount, context) { await runner.run(batch) }
+            let read: RepeatableRead? = batch.kind == .read ? .batch(batch) : nil
+            startTask(answering: batch.sequenceNumbers, byteCount: batch.byteCount, repeatable: read, context) { await runner.run(batch) }
         }
     }
 
     /// Runs `body` in a task and queues its replies.
     /// - Parameter numbers: The sequence numbers of the commands that `body` answers, in order.
     /// - Parameter byteCount: The size of those commands, as added to ``inFlightBytes``.
+    /// - Parameter read: The commands, if their replies may be dropped for lack of memory.
     private func startTask(
         answering numbers: [Int],
         byteCount: Int,
+        repeatable read: RepeatableRead?,
         _ context: ChannelHandlerContext,
         _ body: @escaping @Sendable () async -> [Reply]
     ) {
         let loop = context.eventLoop
         let bound = NIOLoopBound((self, context), eventLoop: loop)
-        let taskID = tasks.start {
+        let taskID = tasks.start { [memory = server.memory] in
             let replies = await body()
+            // Count the replies at once, because many tasks can finish before the event loop gets to them.
+            let replyBytes = replies.reduce(0) { $0 + $1.byteCount }
+            let isLarge = MemoryShare.isLarge(replyBytes)
+            if isLarge, let read {
+                guard memory.addIfFitting(replyBytes) else {
+                    loop.execute {
+                        let (handler, context) = bound.value
+                        handler.postpone(PostponedRead(read: read, numbers: numbers, commandBytes: byteCount, replyBytes: replyBytes))
+                        handler.resume(context)
+                    }
+                    return
+                }
+            } else if isLarge {
+                memory.add(replyBytes)
+            }
             loop.execute {
                 let (handler, context) = bound.value
                 handler.finish(numbers, with: replies, byteCount: byteCount, context)
-                if handler.phase != .closed {
-                    handler.processPending(context)
+                if isLarge {
+                    handler.countMemory(context)
+                    memory.release(replyBytes)
                 }
+                handler.resume(context)
             }
         }
         guard taskID == nil else { return }
@@ -356,6 +434,9 @@ final class RedisHandler: ChannelInboundHandler {
     /// Queues the replies of a task, and starts the blocked command if it no longer conflicts.
     private func finish(_ numbers: [Int], with replies: [Reply], byteCount: Int, _ context: ChannelHandlerContext) {
         inFlightBytes -= byteCount
+        if numbers.first == repeatedRead?.firstNumber {
+            repeatedRead = nil
+        }
         // If `rollback` is set, the only reply is that of `EXEC`. A null list means that a watched key has changed.
         if let checkpoint = rollback.take() {
             let hasFailed = replies[0].isError || replies[0] == .nullList
@@ -371,14 +452,23 @@ final class RedisHandler: ChannelInboundHandler {
 
         guard phase != .closed, let (work, access) = blocked, queue.mayStart(access) else { return }
         blocked = nil
-        perform(work, context)
+        dispatch(work, context)
+    }
+
+    /// Continues after a task or a write has ended, or after memory has become available.
+    private func resume(_ context: ChannelHandlerContext) {
+        if phase == .closed {
+            countMemory(context)
+        } else {
+            processPending(context)
+        }
     }
 
     // MARK: Sending
 
     private func flush(_ context: ChannelHandlerContext) {
         while isWritable, let (reply, version) = queue.next() {
-            output.write(reply, version)
+            write(reply, version, context)
             if output.buffer.readableBytes >= Self.flushThreshold {
                 send(context)
             }
@@ -390,11 +480,45 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
+    /// Encodes a reply. Large values go to the channel as they are, because a copy would double their memory. This does not flush, because a
+    /// flush can start other commands, whose replies must not end up inside this one.
+    private func write(_ reply: Reply, _ version: RespVersion, _ context: ChannelHandlerContext) {
+        switch reply {
+        case .bytes(let value) where MemoryShare.isLarge(value.readableBytes):
+            output.writeBulkHeader(value.readableBytes)
+            write(exchange(&output.buffer, with: ByteBuffer()), context)
+            write(value, context)
+            output.writeLineEnd()
+        case .list(let items):
+            output.writeListHeader(items.count)
+            for item in items {
+                write(item, version, context)
+            }
+        default:
+            output.write(reply, version)
+        }
+    }
+
+    private func write(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
+        let byteCount = bytes.readableBytes
+        guard MemoryShare.isLarge(byteCount) else {
+            context.write(wrapOutboundOut(bytes), promise: nil)
+            return
+        }
+        unsentBytes += byteCount
+        context.write(wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in
+            self.unsentBytes -= byteCount
+            // A write can fail at once, while its reply is still being encoded.
+            context.eventLoop.assumeIsolated().execute { self.resume(context) }
+        }
+    }
+
     private func send(_ context: ChannelHandlerContext) {
         guard output.buffer.readableBytes > 0 else { return }
         var bytes = output.buffer
         output.buffer = ByteBuffer()
-        context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)
+        write(bytes, context)
+        context.flush()
         // Reuse the buffer. The kernel has almost always accepted all of its bytes by now.
         guard bytes.capacity <= Self.reusedBytesMax, output.buffer.readableBytes == 0 else { return }
         bytes.clear()
@@ -425,23 +549,103 @@ final class RedisHandler: ChannelInboundHandler {
         try? context.channel.syncOptions?.setOption(.autoRead, value: mayRead)
     }
 
-    /// Counts the bytes of a partially received command, and drops the command if all clients together exceed the server's input limit.
-    private func countInput() throws(ProtocolError) {
-        updateInputBytes(parser.isWithinCommand ? input.readableBytes : 0)
-        guard countedBytes > 0, server.inputBytes.load(ordering: .relaxed) > server.limits.inputBytesMax else { return }
-        try parser.drop(&input, .inputBufferFull)
-        // Skip the bytes that have already arrived, which frees their memory.
-        _ = try parser.next(&input)
-        updateInputBytes(0)
+    // MARK: Memory
+
+    /// The memory that is freed without further input from the client.
+    private var pendingBytes: Int {
+        let replyBytes = (repeatedRead?.replyBytes ?? 0) + queue.waitingBytes + unsentBytes
+        return parsedBytes + inFlightBytes + replyBytes
     }
 
-    /// Updates this connection's share of the server's buffered input.
-    private func updateInputBytes(_ bytes: Int) {
-        let newCount = max(0, bytes - Self.uncountedInputBytes)
-        if newCount == countedBytes {
+    /// The memory that is freed only once the client has sent the rest of a command or transaction.
+    private var incompleteBytes: Int { partialBytes + (session.transaction?.bytes ?? 0) }
+
+    private func hasMemoryForCommand(_ context: ChannelHandlerContext) -> Bool {
+        countMemory(context)
+        guard MemoryShare.isLarge(pendingBytes + incompleteBytes) else { return true }
+        // The line is only for connections that have no other way to free their memory. One that is in it must finish, and then leave it.
+        guard pendingBytes == 0 else { return !memory.isInLine && server.memory.fits(0) }
+        return requestMemory(0, context)
+    }
+
+    private func requestMemory(_ bytes: Int, _ context: ChannelHandlerContext) -> Bool {
+        let isGranted = memory.request(bytes) {
+            let loop = context.eventLoop
+            let bound = NIOLoopBound((self, context), eventLoop: loop)
+            return {
+                loop.execute {
+                    let (handler, context) = bound.value
+                    handler.resume(context)
+                }
+            }
+        }
+        startTurnTimerIfNeeded(context)
+        return isGranted
+    }
+
+    /// Updates this connection's share, and gives up its place in the line once it needs no more memory.
+    private func countMemory(_ context: ChannelHandlerContext) {
+        let bytes = pendingBytes + incompleteBytes
+        memory.update(to: bytes)
+        guard memory.isInLine else { return }
+        if MemoryShare.isLarge(bytes) || !postponed.isEmpty {
+            startTurnTimerIfNeeded(context)
             return
         }
-        server.inputBytes.wrappingAdd(newCount - countedBytes, ordering: .relaxed)
-        countedBytes = newCount
+        memory.leaveLine()
+        turnTimer.take()?.cancel()
+    }
+
+    private func postpone(_ read: PostponedRead) {
+        guard phase != .closed else {
+            inFlightBytes -= read.commandBytes
+            return
+        }
+        let index = postponed.firstIndex { $0.numbers[0] > read.numbers[0] } ?? postponed.endIndex
+        postponed.insert(read, at: index)
+    }
+
+    /// Runs the postponed reads one at a time. The loop continues only if a task fails to start.
+    private func repeatPostponedReads(_ context: ChannelHandlerContext) {
+        while let next = postponed.first, repeatedRead == nil, isWritable, requestMemory(next.replyBytes, context) {
+            postponed.removeFirst()
+            repeatedRead = (next.numbers[0], next.replyBytes)
+            countMemory(context)
+            startTask(answering: next.numbers, byteCount: next.commandBytes, repeatable: nil, context) { [server, read = next.read] in
+                await read.run(on: server)
+            }
+        }
+    }
+
+    private func startTurnTimerIfNeeded(_ context: ChannelHandlerContext) {
+        guard turnTimer == nil, memory.hasTurn else { return }
+        turnTimer = context.eventLoop.assumeIsolated().scheduleTask(in: server.limits.turnTimeout) {
+            self.turnTimer = nil
+            if self.server.memory.hasWaiters {
+                self.endSlowTurn(context)
+            }
+            self.resume(context)
+        }
+    }
+
+    /// Takes the turn from a client that keeps others waiting, and frees its memory if the delay is the client's fault.
+    private func endSlowTurn(_ context: ChannelHandlerContext) {
+        guard unsentBytes == 0, isWritable else {
+            context.close(promise: nil)
+            return
+        }
+        guard pendingBytes == 0 else {
+            // A command is still running, and may be a `BLPOP` that never ends.
+            memory.leaveLine()
+            return
+        }
+        session.transaction?.abort()
+        guard MemoryShare.isLarge(partialBytes) else { return }
+        do {
+            try parser.drop(&input, .tooSlow)
+            partialBytes = 0
+        } catch {
+            context.close(promise: nil)
+        }
     }
 }

@@ -34,8 +34,7 @@ final class RedisServer: Sendable, Redacted {
     let connectionsRefused = Atomic<Int>(0)
     let readFailures = ReadFailures()
     private let runners: [KeyRunner]
-    /// The total size of the partially received commands that all connections have buffered.
-    let inputBytes = Atomic<Int>(0)
+    let memory: ClientMemory
 
     init(
         databases: [Database],
@@ -45,6 +44,7 @@ final class RedisServer: Sendable, Redacted {
     ) {
         self.databases = databases
         self.limits = limits
+        memory = ClientMemory(bytesMax: limits.clientBytesMax)
         self.snapshot = snapshot
         self.password = password.map { Array($0.utf8) }
         runners = databases.map { [readFailures] in

@@ -1,3 +1,4 @@
+internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
@@ -10,8 +11,10 @@ struct ServerLimits: Sendable {
     var valueLimitMessage = "the limit is 6291456"
     /// The maximum total size of the values in one reply.
     var replyBytesMax = 64 << 20
-    /// The maximum total size of all clients' partially received commands, excluding the first 64 KiB of each.
-    var inputBytesMax = 64 << 20
+    /// The limit of the ``ClientMemory``.
+    var clientBytesMax = 8 << 20
+    /// How long a client that has the turn in the ``ClientMemory`` may keep other clients waiting.
+    var turnTimeout = TimeAmount.seconds(10)
 
     static let lockTimeout = TimeSpan.seconds(2)
     static let lockTimeoutPerKey = TimeSpan.microseconds(500)

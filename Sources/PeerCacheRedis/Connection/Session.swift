@@ -223,8 +223,8 @@ extension CommandError {
             self.init("ERR the command has too many arguments. Split it into smaller commands")
         case .tooLong:
             self.init("ERR the command is too long. Split it into smaller commands")
-        case .inputBufferFull:
-            self.init("TRYAGAIN the server's input buffers are full")
+        case .tooSlow:
+            self.init("TRYAGAIN the server's input buffers are full, and the command arrived too slowly. Send it again without pauses")
         }
     }
 }

@@ -6,7 +6,8 @@ extension KeyRunner {
     func run(_ batch: CommandBatch) async -> [Reply] {
         let steps = batch.steps
         guard steps.count != 1 else {
-            return await runEach(steps)
+            // A child task's reply would wait for this task to be scheduled again, before the `ClientMemory` has counted it.
+            return await run(steps, of: steps[0].key).map(\.limited)
         }
 
         switch batch.kind {

@@ -28,7 +28,7 @@ package struct Arguments: Sendable {
     package enum DiscardReason: Sendable, Hashable {
         case tooManyArguments
         case tooLong
-        case inputBufferFull
+        case tooSlow
     }
 
     package init() {}

@@ -80,6 +80,15 @@ package struct ReplyWriter: Sendable {
         writeHeader(RespType.array, Int64(count))
     }
 
+    /// Begins a bulk string whose bytes are sent separately. ``writeLineEnd()`` ends it.
+    mutating func writeBulkHeader(_ count: Int) {
+        writeHeader(RespType.bulkString, Int64(count))
+    }
+
+    mutating func writeLineEnd() {
+        buffer.writeStaticString("\r\n")
+    }
+
     /// Writes a bulk string.
     package mutating func write(_ bytes: UnsafeRawBufferPointer) {
         let sizeMax = Self.headerBytesMax + bytes.count + ASCII.crlfBytes

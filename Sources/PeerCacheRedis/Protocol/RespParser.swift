@@ -130,6 +130,11 @@ package struct RespParser: Sendable {
         position = 0
     }
 
+    /// Frees the bytes of the parsed command, which would otherwise stay until the next call of ``next(_:)``.
+    mutating func releaseCommand() {
+        command.removeAll()
+    }
+
     // MARK: Parsing steps
 
     /// Consumes one line and splits it into words. Returns nil if the line is incomplete.
