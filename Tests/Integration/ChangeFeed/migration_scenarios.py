@@ -1,5 +1,7 @@
 """The scenarios about which writes count, and about changes of the schema. They start and end like those in `scenarios.py`."""
 
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from catalog import PRESENT_IDS, RAISE_PRICES, differences, expect_fresh, warm
@@ -61,6 +63,18 @@ def compared_types(service: Service) -> None:
             expect_recorded(session, f"UPDATE products SET price = {first}", [])
             expect_recorded(session, RAISE_VIEWS, ["products|key|1"])
             expect_recorded(session, f"UPDATE reordered SET price = {second}", BOTH_KEYS)
+
+
+def columns_named_old_and_new(service: Service) -> None:
+    """The columns' names do not hide the rows `OLD` and `NEW` from the triggers, also after a dump has been restored."""
+    table = f"{PRODUCTS_SQL}; ALTER TABLE products ADD old text, ADD new boolean; INSERT INTO products (price) VALUES (1)"
+    with migrated_database(service, table) as original, service.database.other_database("restored") as restored:
+        restored.execute(subprocess.check_output([original.programs / "pg_dump"], env=original.environment, encoding="utf-8"))
+        for database in (original, restored):
+            with database.session() as session:
+                expect_recorded(session, "UPDATE products SET price = price", [])
+                expect_recorded(session, "UPDATE products SET new = true", ["products|key|1"])
+                expect_recorded(session, RAISE_PRICES, BOTH_KEYS)
 
 
 def changed_columns(service: Service) -> None:
@@ -143,4 +157,33 @@ def earlier_triggers(service: Service) -> None:
         expect_problems(service, 0)
 
 
-MIGRATION_SCENARIOS = (unchanged_rows, compared_types, changed_columns, failing_trigger, generated_columns, narrow_table, earlier_triggers)
+def partitions_under_load(service: Service) -> None:
+    """A write locks a table before its partitions. The upgrade and the reversal keep that order, so they cause no deadlock."""
+    partitioned = """
+        CREATE TABLE products (id integer, price integer) PARTITION BY LIST (id);
+        CREATE TABLE others PARTITION OF products DEFAULT
+    """
+    waiting = "SELECT pid FROM pg_locks WHERE NOT granted"
+    with service.database.other_database("scratch") as database, database.session() as writer, ThreadPoolExecutor(1) as pool:
+        database.execute(f"{partitioned}; {EARLIER_MIGRATION_SQL}")
+        for sql in service.statements("benchmark"):
+            writer.execute("BEGIN; LOCK TABLE ONLY products IN ROW EXCLUSIVE MODE")
+            blocked = pool.submit(database.error_of, sql)
+            wait_until("the statement waits or has ended", lambda blocked=blocked: blocked.done() or database.execute(waiting))
+            writer.execute("LOCK TABLE others IN ROW EXCLUSIVE MODE NOWAIT; INSERT INTO products VALUES (1, 1); COMMIT")
+            # On a slow machine, the first attempt can time out.
+            if blocked.result():
+                database.execute(sql)
+
+
+MIGRATION_SCENARIOS = (
+    unchanged_rows,
+    compared_types,
+    columns_named_old_and_new,
+    changed_columns,
+    failing_trigger,
+    generated_columns,
+    narrow_table,
+    earlier_triggers,
+    partitions_under_load,
+)

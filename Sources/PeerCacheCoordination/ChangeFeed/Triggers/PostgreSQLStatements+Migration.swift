@@ -17,6 +17,7 @@ extension PostgreSQLStatements {
     var reversal: [String] {
         let perRule = rules.map { rule in
             """
+            \(lockBeforeDroppingTriggers(of: rule))
             DROP FUNCTION IF EXISTS \(function(of: rule)) CASCADE;
             DROP FUNCTION IF EXISTS \(comparison(of: rule))(anyelement, anyelement);
             """
@@ -90,11 +91,14 @@ extension PostgreSQLStatements {
         let table = table(of: rule)
         let triggers = "SELECT FROM pg_trigger WHERE tgrelid = \(literal(table))::regclass"
         // Comparing the rows' bytes needs no equality operator, which types such as `json` lack.
-        let areEqual = rule.watchedColumns == nil ? "pg_catalog.record_image_eq(OLD, NEW)" : "\(comparison(of: rule))(OLD, NEW)"
+        let compare = rule.watchedColumns == nil ? "pg_catalog.record_image_eq" : comparison(of: rule)
+        // Without the asterisks, the names would be ambiguous in a table that has a column named `old` or `new`.
+        let areEqual = "\(compare)(OLD.*, NEW.*)"
         return """
             IF NOT EXISTS (\(triggers) AND tgname = '\(rule.name)' AND tgtype & \(Self.updateEventBit) = 0)
                 OR NOT EXISTS (\(triggers) AND tgname = '\(rule.name)_update')
             THEN
+            \(lockBeforeDroppingTriggers(of: rule))
                 DROP TRIGGER IF EXISTS \(rule.name) ON \(table);
                 DROP TRIGGER IF EXISTS \(rule.name)_update ON \(table);
                 CREATE TRIGGER \(rule.name) AFTER INSERT OR DELETE ON \(table) FOR EACH ROW
@@ -113,6 +117,19 @@ extension PostgreSQLStatements {
                     ENABLE ALWAYS TRIGGER \(rule.name)_truncate;
             END IF;
             """
+    }
+
+    /// Dropping a trigger locks the partitions before their table. Queries lock them in the opposite order, and would fail with a
+    /// deadlock. The condition keeps a first installation from blocking reads.
+    private func lockBeforeDroppingTriggers(of rule: ChangeFeed.Rule) -> String {
+        """
+        IF EXISTS (
+            SELECT FROM pg_trigger
+            WHERE tgrelid = to_regclass(\(literal(table(of: rule)))) AND tgfoid = to_regprocedure(\(literal(function(of: rule))))
+        ) THEN
+            LOCK TABLE \(table(of: rule)) IN ACCESS EXCLUSIVE MODE;
+        END IF;
+        """
     }
 
     /// Returns a row trigger's condition, which counts the rows that it accepts. It must not name a column, because PostgreSQL would
