@@ -39,6 +39,7 @@ struct ShopRoutes: Sendable {
 
         router.get("/database/:id") { _, context in try await stored(context) }
         ProductPages(peer: peer, store: store, products: products).addRoutes(to: router)
+        Accounts(peer: peer).addRoutes(to: router)
 
         router.get("/healthz") { _, _ in "alive\n" }
         router.get("/readyz") { _, _ in await ready() }
