@@ -120,7 +120,11 @@ spec:
               port: admin
             periodSeconds: 10
             failureThreshold: 6
-          # No readiness probe: when one node dies the others fetch for a while, and must go on serving.
+          readinessProbe: # takes a hung node out of the service; not /readyz, which all nodes fail for a while after one has died
+            httpGet:
+              path: /healthz
+              port: admin
+            periodSeconds: 5
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
