@@ -1,4 +1,4 @@
-"""A name server that answers for headless services as CoreDNS does: A and SRV records of all pods, ready or not."""
+"""A name server that lists the addresses of each region's nodes."""
 import random
 import socket
 import struct
@@ -8,7 +8,7 @@ import time
 from network import GATEWAY
 
 ZONE = "default.svc.cluster.local"
-A, SRV = 1, 33
+A = 1
 RESOLVER = f"search {ZONE} svc.cluster.local cluster.local\nnameserver {GATEWAY}\noptions ndots:5\n"
 
 
@@ -65,17 +65,7 @@ class Names:
         return random.sample(found, len(found)) if found else found
 
     def find(self, name, kind, now):
-        present = [(one["service"], one["pod"]) for one in self.records if one["from"] <= now < one["to"]]
-        pods = [pod for service, pod in present if name in (f"{service}.{ZONE}", f"{pod.name}.{service}.{ZONE}")]
-        ports = [(service, pod) for service, pod in present if name == f"_peers._tcp.{service}.{ZONE}"]
-        if not pods and not ports:
+        pods = [one["pod"] for one in self.records if one["from"] <= now < one["to"] and name == f"{one['service']}.{ZONE}"]
+        if not pods:
             return None
-        if kind == A:
-            return [socket.inet_aton(pod.address) for pod in pods]
-        if kind == SRV:
-            return [struct.pack(">HHH", 0, 100 // len(ports), 7600) + encoded(f"{pod.name}.{service}.{ZONE}") for service, pod in ports]
-        return []
-
-
-def encoded(name):
-    return b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0"
+        return [socket.inet_aton(pod.address) for pod in pods] if kind == A else []

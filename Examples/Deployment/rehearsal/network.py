@@ -49,8 +49,8 @@ class Pod:
 
     numbers = itertools.count(10)
 
-    def __init__(self, name, program, environment, token, logs, bridge="pods", port=7601):
-        self.name, self.token, self.port, number = name, token, port, next(self.numbers)
+    def __init__(self, name, program, environment, token, logs, bridge):
+        self.name, self.token, number = name, token, next(self.numbers)
         self.address, self.namespace, self.link = f"10.77.0.{number}", f"pod-{number}", f"link-{number}"
         run("ip", "netns", "add", self.namespace)
         run("ip", "link", "add", "name", self.link, "type", "veth", "peer", "name", "eth0", "netns", self.namespace)
@@ -68,7 +68,7 @@ class Pod:
 
     def ask(self, path):
         """Status and text of a page of the port for probes; (0, "") while it does not answer."""
-        connection = http.client.HTTPConnection(self.address, self.port, timeout=1)
+        connection = http.client.HTTPConnection(self.address, 7601, timeout=1)
         try:
             connection.request("GET", path, headers={"Authorization": f"Bearer {self.token}"})
             answer = connection.getresponse()
@@ -98,12 +98,6 @@ class Pod:
             return False
         finally:
             self.remove()
-
-    def lose(self):
-        """The machine is gone, without a word."""
-        run("ip", "link", "set", self.link, "down")
-        self.process.kill()
-        self.remove()
 
     def remove(self):
         self.process.wait()
