@@ -16,7 +16,7 @@ from report import Report
 from .dns import DNS, MOUNT_PREFIX, PEERS_NAME
 from .pod import GOOD_RELEASE, Pod, Release
 from .redis_server import RedisServer
-from .settings import RedisRole, Settings
+from .settings import APPLICATION_START_SECONDS, RedisRole, Settings
 from .subnet import Subnet
 from .users import Call, Users
 
@@ -127,13 +127,20 @@ class Orchestrator:
         status = instance.process.poll()
         crashes_at = instance.started_at + pod.release.crashes_after_seconds
         grace_ends_at = (pod.terminated_at or math.inf) + self.settings.grace_seconds
-        passed_checks = instance.records(self.settings.health_check)
+        passed_checks = instance.records("ready" if self.settings.health_check == "ready" else "listening")
         if status is not None:
             self._record_exit(pod, status)
         elif time.monotonic() > min(crashes_at, grace_ends_at):
             pod.kill()
         elif passed_checks and pod.release.passes_checks and not pod.is_withdrawn:
             pod.is_serving = time.monotonic() > passed_checks[0].time + self.settings.probe_delay_seconds
+            pod.is_available = pod.is_available or pod.is_serving
+
+    def _start_unchecked_containers(self) -> None:
+        for pod in self.pods:
+            if not pod.is_available and not pod.is_withdrawn and time.monotonic() >= pod.starts_at - APPLICATION_START_SECONDS:
+                self.network.plug(pod.host)
+                pod.is_available = True
 
     def _record_exit(self, pod: Pod, status: int) -> None:
         self.log(f"exit {status} at host {pod.host}")
@@ -147,8 +154,8 @@ class Orchestrator:
     def _update_dns(self, pods: list[Pod]) -> None:
         # DNS is imperfect only under load, so that the first cluster forms quickly.
         lag_seconds = self.settings.dns_lag_seconds if self._has_load else 0
-        if self._has_load and self.settings.discovery == "serving pods":
-            pods = [pod for pod in pods if pod.is_serving]
+        if self._has_load and self.settings.discovery == "available pods":
+            pods = [pod for pod in self.pods if pod.is_available]
         self._dns.update({self.network.endpoint(pod.host)[0] for pod in pods}, lag_seconds)
 
     # Load
@@ -221,6 +228,9 @@ class Orchestrator:
     def await_traffic(self, pods: list[Pod]) -> None:
         self.require("healthy instance", lambda: all(pod.is_serving for pod in pods))
 
+    def await_availability(self, pods: list[Pod]) -> None:
+        self.require("available pod", lambda: all(pod.is_available for pod in pods))
+
     def await_exit(self, pods: list[Pod]) -> None:
         self.require("exit", lambda: all(pod.exited_at for pod in pods))
 
@@ -228,6 +238,8 @@ class Orchestrator:
         self.require("answer", lambda: all(call.is_answered() for call in calls), ANSWER_TIMEOUT_SECONDS)
 
     def _advance_pods(self) -> None:
+        if self.settings.health_check == "none":
+            self._start_unchecked_containers()
         running = [pod for pod in self.pods if pod.starts_at <= time.monotonic() and not pod.exited_at]
         self._update_dns(running)
         for pod in running:

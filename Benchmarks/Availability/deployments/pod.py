@@ -23,6 +23,8 @@ class Pod:
     # The pod has no instance before this time.
     starts_at: float
     instance: Instance | None = None
+    # The platform counts an available pod as healthy. A serving pod also gets the users' calls.
+    is_available: bool = False
     is_serving: bool = False
     is_withdrawn: bool = False
     terminated_at: float | None = None
@@ -31,6 +33,7 @@ class Pod:
     def withdraw(self) -> None:
         """Takes the pod out of the load balancer for good."""
         self.is_withdrawn = True
+        self.is_available = False
         self.is_serving = False
 
     def kill(self) -> None:

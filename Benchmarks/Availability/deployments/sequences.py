@@ -50,8 +50,8 @@ def steady(platform: Orchestrator, old: list[Pod], seconds: float) -> None:
 # Kubernetes
 
 
-def count_serving(pods: list[Pod]) -> int:
-    return sum(pod.is_serving for pod in pods)
+def count_available(pods: list[Pod]) -> int:
+    return sum(pod.is_available for pod in pods)
 
 
 class Rollout:
@@ -80,8 +80,8 @@ class Rollout:
     def _reconcile(self) -> None:
         available_min = self._replicas - math.floor(self._replicas * ROLLOUT_SHARE)
         pods_max = self._replicas + math.ceil(self._replicas * ROLLOUT_SHARE)
-        self.old.sort(key=lambda pod: pod.is_serving)
-        while self.old and len(self.old) + count_serving(self.new) > available_min:
+        self.old.sort(key=lambda pod: pod.is_available)
+        while self.old and len(self.old) + count_available(self.new) > available_min:
             self._platform.terminate([self.old.pop(0)])
         room = pods_max - len(self.old) - len(self.new)
         missing = self._replicas - len(self.new)
@@ -94,7 +94,7 @@ def roll(platform: Orchestrator, old: list[Pod]) -> None:
 
 def undo_halfway(platform: Orchestrator, old: list[Pod]) -> None:
     rollout = Rollout(platform, old)
-    rollout.run(until=lambda: count_serving(rollout.new) >= len(old) // 2)
+    rollout.run(until=lambda: count_available(rollout.new) >= len(old) // 2)
     rollout.undo()
 
 
@@ -144,8 +144,9 @@ def stop_then_start(platform: Orchestrator, old: list[Pod], at_once: int = 1, in
         platform.terminate(group)
         platform.await_exit(group)
         new = platform.recreate(group) if in_place else platform.create(len(group))
-        platform.await_traffic(new)
+        platform.await_availability(new)
         platform.wait(pause_seconds)
+    platform.await_traffic([pod for pod in platform.pods if not pod.is_withdrawn])
 
 
 # Crashes

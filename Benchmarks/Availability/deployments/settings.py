@@ -6,6 +6,7 @@ from enum import Enum, auto
 from typing import Literal
 
 LARGE_VALUE_BYTES = 10_000
+APPLICATION_START_SECONDS = 2
 
 
 class RedisRole(Enum):
@@ -22,10 +23,11 @@ class Settings:
     grace_seconds: float = 30
     # The time until a new pod has a process. This assumes that its image is cached.
     start_delay_seconds: float = 2
-    # The record with which an instance passes the health check, and the time from then until it gets traffic.
-    health_check: Literal["listening", "ready"] = "listening"
+    # The record with which an instance passes the health check, and the time from then until it gets traffic. Without a health check, a
+    # pod is available as soon as its container runs, which is APPLICATION_START_SECONDS before its instance starts.
+    health_check: Literal["none", "listening", "ready"] = "listening"
     probe_delay_seconds: float = 1
-    discovery: Literal["all pods", "serving pods", "loopback"] = "all pods"
+    discovery: Literal["all pods", "available pods", "loopback"] = "all pods"
     dns_lag_seconds: float = 0
     # If true, the port of a dead process refuses connections. Otherwise its address stops responding.
     keeps_address: bool = False
@@ -40,11 +42,15 @@ class Settings:
     ballast_value_bytes: int = 200
 
 
-KUBERNETES = Settings()
+# By default, a pod has no probes, and a headless Service lists neither unready nor terminating pods.
+KUBERNETES = Settings(start_delay_seconds=1 + APPLICATION_START_SECONDS, health_check="none", discovery="available pods")
 ECS = Settings()
+# Only the name in RENDER_DISCOVERY_SERVICE lists the instances.
 RENDER = Settings()
 IN_POD = Settings(keeps_address=True)
 DOCKER = Settings(grace_seconds=10, start_delay_seconds=1)
+# Kamal runs one container on each host, in a network that other hosts cannot reach.
+KAMAL_HOSTS = replace(DOCKER, is_isolated=True)
 FLY = Settings(grace_seconds=5)
 RAILWAY = Settings(grace_seconds=0)
 SYSTEMD = Settings(grace_seconds=90, start_delay_seconds=0, keeps_address=True)
@@ -70,7 +76,7 @@ VARIANTS = {
     "redis": Variant("the yardstick: Redis instead of PeerCache", lambda base: replace(base, redis=RedisRole.YARDSTICK)),
     "lag5": Variant("DNS is 5 s behind", lambda base: replace(base, dns_lag_seconds=5)),
     "lag30": Variant("DNS is 30 s behind", lambda base: replace(base, dns_lag_seconds=30)),
-    "readydns": Variant("DNS lists only the instances that get traffic", lambda base: replace(base, discovery="serving pods")),
+    "readydns": Variant("DNS lists only the instances that pass the health check", lambda base: replace(base, discovery="available pods")),
     "single": Variant("each instance lists only its loopback address", lambda base: replace(base, discovery="loopback")),
     "gated": Variant("the platform waits for `peer.readiness`", lambda base: replace(base, health_check="ready")),
     "required2": Variant("`requiredPeers` is 2", lambda base: replace(base, required_peers=2)),
