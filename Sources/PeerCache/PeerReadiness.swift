@@ -109,6 +109,8 @@ extension CachePeer {
         case .searching:
             reasons.append("trying the addresses from `discovery`")
         case .unlisted:
+            // A peer that has taken over from its predecessor has found its cluster, even if DNS still lags behind.
+            guard case .discovering = phase else { break }
             reasons.append("`discovery` does not list this peer yet and may be incomplete; waiting up to 40 seconds")
         case .undiscovered:
             reasons.append("`discovery` has not returned a result yet; see the log for the cause")

@@ -13,6 +13,9 @@ private struct DiscoveryTimeout: Error, CustomStringConvertible {
 extension PeerTransport {
     /// An unanswered query blocks one of the resolver's threads, so repeating it at once would starve the ordinary lookups.
     private static let pauseAfterUncachedFailure = TimeSpan.seconds(10)
+    /// A leaving peer has one uncached query, because its response is then cached too. It saves that query until the platform has had time to
+    /// create a successor, and still makes it before a last holder gives up.
+    private static let successorListingTime = TimeSpan.seconds(2)
 
     /// Runs the background work until it is cancelled: discovery when requested, certificate reloading and file descriptor monitoring.
     package func run() async {
@@ -26,7 +29,12 @@ extension PeerTransport {
         guard let discovery = configuration.discovery else { return }
         var hasFailed = false
         var uncachedPauseEnd = MonotonicTime.distantPast
+        var isLeaving = false
         for await _ in discoveryRequests {
+            if !isLeaving, let view, view.member(view.me)?.status == .leaving {
+                isLeaving = true
+                uncachedPauseEnd = ClusterClock.monotonicNow + Self.successorListingTime
+            }
             do {
                 let found = try await discover(using: discovery)
                 hasFailed = false
@@ -36,6 +44,14 @@ extension PeerTransport {
             } catch {
                 if Task.isCancelled {
                     return
+                }
+                // "No such name" is cached too, if a lookup comes between the removal of the old instances and the listing of a new one.
+                if (error as? AddressResolutionError)?.isNameUnknown == true {
+                    let uncached = await discoverUncachedIfNeeded(pausedUntil: &uncachedPauseEnd)
+                    if !uncached.isEmpty {
+                        membership?.handle(.discovered(uncached, failed: false))
+                        continue
+                    }
                 }
                 // If discovery fails repeatedly, log only the first failure as a warning.
                 await handleDiscoveryFailure(error, logLevel: hasFailed ? .debug : .warning)

@@ -1,3 +1,4 @@
+internal import NIOCore
 internal import PeerCacheEngine
 
 extension CachePeerConfiguration.Discovery {
@@ -60,6 +61,8 @@ extension CachePeerConfiguration.Discovery {
     /// Looks up the SRV records of the `.dns` name. Kubernetes lists the same pods there, but caches that response separately.
     var uncachedSource: DiscoverySource? {
         guard case .dns(let name, let port) = kind, let port = UInt16(exactly: port) else { return nil }
+        let isIPAddress = (try? SocketAddress(ipAddress: name, port: Int(port))) != nil
+        guard !isIPAddress else { return nil }
         return {
             // The records have all ports of the service, and only the configured one is the peer port.
             try await AddressResolver.services(of: name, within: Self.uncachedLookupTimeout) { host, _ in

@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheRPC
 import PeerCacheTestTraits
 import PeerCacheTransport
@@ -81,6 +82,22 @@ import Testing
                 }
             }
             #expect(await stopTime < startTime + .seconds(5))
+        }
+    }
+
+    @Test func successorStaysReadyAlthoughDNSListsOnlyItsPredecessor() async throws {
+        try await runCluster(at: [7600], in: Listing([7600])) { old in
+            // The in-memory network ignores the host, and an IP address needs no lookup.
+            func configure(_ configuration: inout CachePeerConfiguration) {
+                configuration.discovery = .dns("10.0.0.9", port: 7600)
+            }
+            try await DeployedPeer.run(configure: configure) { new in
+                try await new.waitUntilReady()
+                await old[0].peer.stop()
+                try await ClusterClock.sleep(for: .seconds(2))
+                #expect(new.peer.cluster.lifecycle.transport?.bootstrapStatus == .unlisted)
+                #expect(new.peer.readiness.reasons == [])
+            }
         }
     }
 

@@ -4,7 +4,7 @@ import PeerCacheTestTraits
 import PeerCacheTransport
 import Testing
 
-/// Tests a new peer whose DNS response was cached before a rollout, and lists only instances that are gone.
+/// Tests peers whose cached DNS response lists none of the current instances.
 @Suite(.realTime, .timeLimit(.minutes(1))) struct StaleDiscoveryTests {
     private func startPeer(uncached: @escaping DiscoverySource) async throws -> TransportFixture {
         let gone = try await TransportFixture(PeerID(high: 1, low: 1))
@@ -24,6 +24,18 @@ import Testing
         #expect(try await eventually { peer.transport.view?.members.count == 2 })
         await peer.stop()
         await member.stop()
+    }
+
+    @Test func leaverFindsItsSuccessorWhileTheNameIsCachedAsUnknown() async throws {
+        let successor = try await TransportFixture(PeerID(high: 3, low: 3))
+        let leaver = try await TransportFixture(PeerID(high: 2, low: 2)) {
+            $0.discovery = { throw AddressResolutionError(host: "peers.test", reason: "no such name", isNameUnknown: true) }
+            $0.uncachedDiscovery = { [PeerAddress(host: "localhost", port: successor.port)] }
+        }
+        leaver.transport.leave()
+        #expect(try await eventually { successor.transport.view?.members.count == 2 })
+        await leaver.stop()
+        await successor.stop()
     }
 
     @Test func ownAddressInTheUncachedResultDoesNotEndTheSearch() async throws {
