@@ -92,7 +92,13 @@ package struct ByteCache: Sendable {
     }
 
     /// Returns the values in the order of `keys`, with nil for a miss. Each owner is sent one request for every 1,024 of its keys.
-    package func getMany(_ keys: [[UInt8]], freshness: ReadIntent.Freshness = .configured) async throws -> [ByteBuffer?] {
+    /// - Parameter admit: Limits the memory of the values that are read one by one, which include all large ones. It is called with 0
+    ///   before each such read, and with the value's size after it. If it returns false, the key is reported as a miss.
+    package func getMany(
+        _ keys: [[UInt8]],
+        freshness: ReadIntent.Freshness = .configured,
+        admit: (@Sendable (_ bytes: Int) -> Bool)? = nil
+    ) async throws -> [ByteBuffer?] {
         try await measured(.getMany) { untyped in
             let deadline = untyped.client.readDeadline(keyCount: keys.count)
             for key in keys {
@@ -106,7 +112,7 @@ package struct ByteCache: Sendable {
             var list = KeyList(count: keys.count, untyped.descriptor.secret)
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             let intent = ReadIntent(loadedBy: .cache, freshness: freshness)
-            let values = try await Self.readValues(of: list, intent: intent, in: untyped, until: deadline)
+            let values = try await Self.readValues(of: list, intent: intent, in: untyped, until: deadline, admit: admit)
             return indices.map { values[$0] }
         }
     }
@@ -116,7 +122,8 @@ package struct ByteCache: Sendable {
         of list: KeyList,
         intent: ReadIntent,
         in untyped: UntypedCache,
-        until deadline: MonotonicTime
+        until deadline: MonotonicTime,
+        admit: (@Sendable (_ bytes: Int) -> Bool)?
     ) async throws -> [ByteBuffer?] {
         var values = [ByteBuffer?](repeating: nil, count: list.count)
         var unresolved: [Int] = []
@@ -137,12 +144,15 @@ package struct ByteCache: Sendable {
 
         let unresolvedKeys = unresolved.map { position in Array(list.bytes[list[position]]) }
         let results = try await Deadline.limit(to: deadline) {
-            try await ConcurrentLoads(of: untyped.descriptor).read(unresolvedKeys) { key in
-                try await untyped.client.read(untyped.descriptor.key(key), intent: intent)
+            try await ConcurrentLoads(of: untyped.descriptor).read(unresolvedKeys) { key -> ByteBuffer? in
+                guard admit?(0) != false else { return nil }
+                let value = try await untyped.client.read(untyped.descriptor.key(key), intent: intent)?.bytes
+                guard admit?(value?.readableBytes ?? 0) != false else { return nil }
+                return value
             }
         }
-        for (index, found) in results {
-            values[unresolved[index]] = found?.bytes
+        for (index, value) in results {
+            values[unresolved[index]] = value
         }
         return values
     }

@@ -13,7 +13,7 @@ final class ClientMemory: Sendable {
         let wake: @Sendable () -> Void
     }
 
-    private let bytesMax: Int
+    let bytesMax: Int
     private let used = Atomic(0)
     private let lastID = Atomic(0)
     /// Each connection is in the line at most once.

@@ -35,6 +35,8 @@ final class RedisHandler: ChannelInboundHandler {
     private static let writeTimeout = TimeAmount.seconds(60)
     /// How long a closing connection waits for its last replies to be sent.
     private static let closeTimeout = TimeAmount.seconds(10)
+    /// A turn in the ``ClientMemory`` lasts at most this many times `stallTimeout` if other clients wait.
+    private static let turnChecksMax = 10
 
     private let server: RedisServer
     private let tasks: TaskOwner
@@ -63,6 +65,8 @@ final class RedisHandler: ChannelInboundHandler {
     private var repeatedRead: (firstNumber: Int, replyBytes: Int)?
     /// The total size of the large writes that the channel has not finished.
     private var unsentBytes = 0
+    /// The total size of what has been read from the channel and written to it.
+    private var transferredBytes = 0
     private var window = CommandWindow()
     private var isWritable = true
     private var isReading = true
@@ -88,6 +92,7 @@ final class RedisHandler: ChannelInboundHandler {
         if phase != .open {
             return
         }
+        transferredBytes += bytes.readableBytes
         if input.readableBytes == 0 {
             input = bytes
         } else {
@@ -294,7 +299,8 @@ final class RedisHandler: ChannelInboundHandler {
         }
 
         let runner = server.runner(database)
-        if queue.isEmpty {
+        // `writeNow` copies the value before its size is known, so it cannot postpone a large one.
+        if queue.isEmpty, server.memory.fits(0) {
             let isAnswered = runner.writeNow(plan, session.version, to: &output)
             if isAnswered {
                 return
@@ -398,17 +404,31 @@ final class RedisHandler: ChannelInboundHandler {
         let loop = context.eventLoop
         let bound = NIOLoopBound((self, context), eventLoop: loop)
         let taskID = tasks.start { [memory = server.memory] in
-            let replies = await body()
+            func postpone(_ read: RepeatableRead, replyBytes: Int) {
+                loop.execute {
+                    let (handler, context) = bound.value
+                    handler.postpone(PostponedRead(read: read, numbers: numbers, commandBytes: byteCount, replyBytes: replyBytes))
+                    handler.resume(context)
+                }
+            }
+
+            let replies: [Reply]
+            if let read, read.keyCount > 1 {
+                guard let complete = await ReadCharge(to: memory).run(body) else {
+                    // The size of the replies is unknown, so only the turn is enough for them.
+                    postpone(read, replyBytes: memory.bytesMax + 1)
+                    return
+                }
+                replies = complete
+            } else {
+                replies = await body()
+            }
             // Count the replies at once, because many tasks can finish before the event loop gets to them.
             let replyBytes = replies.reduce(0) { $0 + $1.byteCount }
             let isLarge = MemoryShare.isLarge(replyBytes)
             if isLarge, let read {
                 guard memory.addIfFitting(replyBytes) else {
-                    loop.execute {
-                        let (handler, context) = bound.value
-                        handler.postpone(PostponedRead(read: read, numbers: numbers, commandBytes: byteCount, replyBytes: replyBytes))
-                        handler.resume(context)
-                    }
+                    postpone(read, replyBytes: replyBytes)
                     return
                 }
             } else if isLarge {
@@ -501,6 +521,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func write(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
         let byteCount = bytes.readableBytes
+        transferredBytes += byteCount
         guard MemoryShare.isLarge(byteCount) else {
             context.write(wrapOutboundOut(bytes), promise: nil)
             return
@@ -619,18 +640,30 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func startTurnTimerIfNeeded(_ context: ChannelHandlerContext) {
         guard turnTimer == nil, memory.hasTurn else { return }
-        turnTimer = context.eventLoop.assumeIsolated().scheduleTask(in: server.limits.turnTimeout) {
-            self.turnTimer = nil
-            if self.server.memory.hasWaiters {
-                self.endSlowTurn(context)
+        scheduleTurnCheck(1, context)
+    }
+
+    /// Ends the turn if others wait, and the client has either stalled since the previous check or used up all checks.
+    private func scheduleTurnCheck(_ number: Int, _ context: ChannelHandlerContext) {
+        let progress = transferredBytes - Self.bufferedBytes(context)
+        turnTimer = context.eventLoop.assumeIsolated().scheduleTask(in: server.limits.stallTimeout) {
+            let waitsForClient = self.pendingBytes == 0 || self.hasUnreadReplies
+            let hasStalled = waitsForClient && self.transferredBytes - Self.bufferedBytes(context) == progress
+            guard hasStalled || number >= Self.turnChecksMax, self.server.memory.hasWaiters else {
+                self.scheduleTurnCheck(number + 1, context)
+                return
             }
+            self.turnTimer = nil
+            self.endSlowTurn(context)
             self.resume(context)
         }
     }
 
+    private var hasUnreadReplies: Bool { unsentBytes > 0 || !isWritable }
+
     /// Takes the turn from a client that keeps others waiting, and frees its memory if the delay is the client's fault.
     private func endSlowTurn(_ context: ChannelHandlerContext) {
-        guard unsentBytes == 0, isWritable else {
+        guard !hasUnreadReplies else {
             context.close(promise: nil)
             return
         }

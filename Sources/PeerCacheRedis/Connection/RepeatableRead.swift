@@ -4,6 +4,15 @@ enum RepeatableRead: Sendable {
     case plan(KeyPlan, database: Int)
     case batch(CommandBatch)
 
+    var keyCount: Int {
+        switch self {
+        case .plan(let plan, _):
+            plan.steps.count
+        case .batch(let batch):
+            batch.steps.count
+        }
+    }
+
     func run(on server: RedisServer) async -> [Reply] {
         switch self {
         case .plan(let plan, let database):
@@ -25,6 +34,6 @@ struct PostponedRead {
     /// The commands' sequence numbers in the ``ReplyQueue``.
     let numbers: [Int]
     let commandBytes: Int
-    /// The size of the replies that were dropped.
+    /// The memory to reserve for the replies.
     let replyBytes: Int
 }

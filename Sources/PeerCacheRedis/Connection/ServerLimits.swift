@@ -13,8 +13,8 @@ struct ServerLimits: Sendable {
     var replyBytesMax = 64 << 20
     /// The limit of the ``ClientMemory``.
     var clientBytesMax = 8 << 20
-    /// How long a client that has the turn in the ``ClientMemory`` may keep other clients waiting.
-    var turnTimeout = TimeAmount.seconds(10)
+    /// How long a client that has the turn in the ``ClientMemory`` may neither send nor read while other clients wait.
+    var stallTimeout = TimeAmount.seconds(1)
 
     static let lockTimeout = TimeSpan.seconds(2)
     static let lockTimeoutPerKey = TimeSpan.microseconds(500)

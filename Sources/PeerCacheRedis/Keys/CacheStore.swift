@@ -26,13 +26,17 @@ final class CacheStore: KeyStore {
     func get(_ key: [UInt8]) async throws -> StoredValue? {
         try await cache.waitToRead([key])
         let entry = try await cache.get(key, freshness: .allWrites)
+        guard ReadCharge.current?.admit(entry?.value.readableBytes ?? 0) != false else { return nil }
         return entry.map { expiry.value($0, readAt: cache.now) }
     }
 
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await cache.waitToRead(keys)
         do {
-            return try await cache.getMany(keys, freshness: .allWrites)
+            guard let charge = ReadCharge.current else {
+                return try await cache.getMany(keys, freshness: .allWrites)
+            }
+            return try await cache.getMany(keys, freshness: .allWrites) { charge.admit($0) }
         } catch let error as PeerCacheError {
             if [.loadFailed, .loadTimedOut].contains(error.code) {
                 hasLoadFailed.store(true, ordering: .relaxed)

@@ -14,10 +14,10 @@ import Testing
     private static let firstHalf = header + value.prefix(value.utf8.count / 2)
     private static let secondHalf = value.suffix(value.utf8.count / 2) + "\r\n"
 
-    private func makeServer(isOwner: Bool = false, turnTimeout: TimeAmount = .hours(1)) -> RedisServer {
+    private func makeServer(isOwner: Bool = false, stallTimeout: TimeAmount = .hours(1)) -> RedisServer {
         var limits = ServerLimits()
         limits.clientBytesMax = 128 << 10
-        limits.turnTimeout = turnTimeout
+        limits.stallTimeout = stallTimeout
         return RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: isOwner))], password: nil, limits: limits)
     }
 
@@ -56,14 +56,15 @@ import Testing
         try await expectAllMemoryIsFreed(server)
     }
 
-    @Test func largeReadWaitsForTheTurnWhileSmallCommandsContinue() async throws {
-        let server = makeServer()
+    @Test(arguments: [true, false]) func largeReadWaitsForTheTurnWhileSmallCommandsContinue(isOwner: Bool) async throws {
+        let server = makeServer(isOwner: isOwner)
         try await withMemoryPort(server) { reader in
             try await reader.write(["SET", "large", Self.value])
             try await reader.expectReply(.ok)
             try await withMemoryPort(server) { writer in
                 try await writer.send(Self.firstHalf)
                 try await waitForLine(of: 1, at: server)
+                try await eventually("the limit is exceeded") { !server.memory.fits(0) }
                 try await reader.send("GET large\r\nDEL large\r\n")
                 try await waitForLine(of: 2, at: server)
                 #expect(server.memory.usedBytes < Self.value.utf8.count)
@@ -78,7 +79,7 @@ import Testing
     }
 
     @Test func stalledCommandIsRejectedIfOthersWait() async throws {
-        let server = makeServer(turnTimeout: .milliseconds(500))
+        let server = makeServer(stallTimeout: .milliseconds(500))
         try await withMemoryPort(server) { stalled in
             try await stalled.expect("SET k old", .ok)
             try await stalled.send(Self.firstHalf)
@@ -95,7 +96,7 @@ import Testing
     }
 
     @Test func slowCommandSucceedsIfNoOtherClientWaits() async throws {
-        let server = makeServer(turnTimeout: .milliseconds(5))
+        let server = makeServer(stallTimeout: .milliseconds(5))
         try await withMemoryPort(server) { client in
             try await client.send(Self.firstHalf)
             try await waitForLine(of: 1, at: server)
@@ -106,7 +107,7 @@ import Testing
     }
 
     @Test func stalledTransactionIsAbortedIfOthersWait() async throws {
-        let server = makeServer(turnTimeout: .milliseconds(500))
+        let server = makeServer(stallTimeout: .milliseconds(500))
         try await withMemoryPort(server) { stalled in
             try await stalled.expect("MULTI", .ok)
             try await stalled.write(["SET", "k", Self.value])
@@ -125,7 +126,7 @@ import Testing
         let endlessCommand = ["BLPOP", "list", String(repeating: "0", count: Self.value.utf8.count)]
         // The reply is too large for the socket's buffers.
         let largeRead = ["MGET"] + repeatElement("k", count: 40)
-        let server = makeServer(turnTimeout: .milliseconds(500))
+        let server = makeServer(stallTimeout: .milliseconds(500))
         try await withMemoryPort(server) { stalled in
             try await stalled.write(["SET", "k", Self.value])
             try await stalled.expectReply(.ok)

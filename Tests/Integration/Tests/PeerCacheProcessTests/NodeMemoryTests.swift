@@ -22,24 +22,49 @@ import Testing
     }
 
     /// Lets all clients send their commands at the same time, and expects this reply to each.
-    private func expect(_ reply: RedisReply, from node: NodeProcess, to command: @escaping @Sendable (Int) -> [[UInt8]]) async throws {
+    private func expect(
+        _ reply: RedisReply,
+        from node: NodeProcess,
+        clientCount: Int = Self.clientCount,
+        to pipeline: @escaping @Sendable (_ client: Int) -> [[[UInt8]]]
+    ) async throws {
         let address = try RedisAddress("redis://\(try #require(node.redis))")
         try await withThrowingDiscardingTaskGroup { clients in
-            for client in 0..<Self.clientCount {
+            for client in 0..<clientCount {
                 clients.addTask {
                     let group = MultiThreadedEventLoopGroup.singleton
-                    let connection = try await RedisConnection.open(address, group: group, bytesMax: 2 * Self.value.count)
+                    let connection = try await RedisConnection.open(address, group: group, bytesMax: 5 * Self.value.count)
                     defer { connection.close() }
                     var commands = RedisCommands()
-                    commands.append(command(client))
+                    for command in pipeline(client) {
+                        commands.append(command)
+                    }
                     for _ in 0..<Self.roundCount {
                         let replies = try await connection.send(commands)
-                        let isExpected = replies == [reply]
+                        let isExpected = replies.allSatisfy { $0 == reply }
                         #expect(isExpected, "\(String(describing: replies).prefix(200))")
                     }
                 }
             }
         }
+    }
+
+    /// A pipeline's reads run as one multi-key read, whose large values arrive from the other node one after another.
+    @Test func pipelinedReadsFromAnotherNodeFitTheContainerLimit() async throws {
+        let options = ["--memory", "\(Self.memoryMegabytes)MB", "--copies", "1"]
+        let node = try NodeProcess(options)
+        try await eventually("the node is ready") { node.isReady && node.redis != nil }
+        let other = try NodeProcess(options + ["--peers", try #require(node.peers)])
+        try await eventually("the other node is ready") { other.isReady }
+
+        let keys = (0..<4).map { Array("key \($0)".utf8) }
+        try await expect(.status("OK"), from: node, clientCount: 1) { _ in keys.map { [Array("SET".utf8), $0, Self.value] } }
+        let before = try peakMebibytes(of: node)
+        try await expect(.bytes(Self.value), from: node) { _ in keys.map { [Array("GET".utf8), $0] } }
+        // The stores are almost empty, so leave room for the three quarters of `memory` that a full one takes.
+        let peak = try peakMebibytes(of: node)
+        #expect(peak + Self.memoryMegabytes * 3 / 4 < Self.containerMebibytes, "\(before) MiB before the reads")
+        try await other.stop()
     }
 
     @Test func twentyClientsWithLargeValuesFitTheContainerLimit() async throws {
@@ -48,10 +73,10 @@ import Testing
         let set = Array("SET".utf8)
         let hotKey = Array("hot".utf8)
 
-        try await expect(.status("OK"), from: node) { [set, Array("key \($0)".utf8), Self.value] }
-        try await expect(.status("OK"), from: node) { _ in [set, hotKey, Self.value] }
+        try await expect(.status("OK"), from: node) { [[set, Array("key \($0)".utf8), Self.value]] }
+        try await expect(.status("OK"), from: node) { _ in [[set, hotKey, Self.value]] }
         #expect(try peakMebibytes(of: node) < Self.containerMebibytes, "after the writes")
-        try await expect(.bytes(Self.value), from: node) { _ in [Array("GET".utf8), hotKey] }
+        try await expect(.bytes(Self.value), from: node) { _ in [[Array("GET".utf8), hotKey]] }
         #expect(try peakMebibytes(of: node) < Self.containerMebibytes, "after the reads")
     }
 }
