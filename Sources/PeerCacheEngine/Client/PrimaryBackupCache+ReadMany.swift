@@ -97,6 +97,8 @@ extension PrimaryBackupCache {
             }
             let key = keys.key(index)
             guard case .found(let found) = keyOwner.read(key.hash, routing, lookUp: { keyOwner.storedValue(key) }) else { continue }
+            // Do not hold a large value while waiting for other peers. Like theirs, it is read individually afterwards.
+            guard read.requests.isEmpty || found.bytes.readableBytes <= WireLimits.chunkBytes else { continue }
             hitCount += 1
             if let tokens = read.tokens {
                 read.results[index] = .cacheable(BatchValue(found, key, tokens[index]))

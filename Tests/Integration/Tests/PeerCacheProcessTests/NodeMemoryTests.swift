@@ -49,7 +49,7 @@ import Testing
         }
     }
 
-    /// A pipeline's reads run as one multi-key read, whose large values arrive from the other node one after another.
+    /// A pipeline's reads run as one multi-key read, which holds some values while it waits for those of the other node.
     @Test func pipelinedReadsFromAnotherNodeFitTheContainerLimit() async throws {
         let options = ["--memory", "\(Self.memoryMegabytes)MB", "--copies", "1"]
         let node = try NodeProcess(options)
