@@ -13,7 +13,6 @@ from typing import IO
 COMMAND_TIMEOUT_SECONDS = 300
 WAIT_TIMEOUT_SECONDS = 240
 POLL_SECONDS = 0.25
-STOP_SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
 
 # Set by Ctrl-C and SIGTERM. Every wait then fails, so that the scenarios clean up.
 interrupted = threading.Event()

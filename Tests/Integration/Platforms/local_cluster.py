@@ -1,17 +1,14 @@
 """Starts and ends the cluster of the script `local-cluster`."""
 
-import fcntl
 import shutil
-import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from commands import STOP_SIGNALS, ScenarioError, Tool
+from commands import ScenarioError, Tool
 from target import REPOSITORY, LocalNode, Target
 
 SCRIPT = Tool((str(Path(__file__).resolve().with_name("local-cluster")),))
-INSTALL_TIMEOUT_SECONDS = 1_200
 IMAGES = {"peercache-node": "peercache-node", "shop": "shop", "client": "client"}
 
 
@@ -26,27 +23,18 @@ class LocalCluster:
     def running(self) -> Iterator[None]:
         """Runs Docker during the block."""
         SCRIPT.run("check")
-        self.folder.mkdir(parents=True, exist_ok=True)
-        with (self.folder / "lock").open("w") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise ScenarioError(f"another run uses {self.folder}. Wait for it, or pass another --folder") from None
-            # A run that was killed has left its cluster behind.
-            self._remove()
-            try:
-                self._script.run("up", timeout_seconds=INSTALL_TIMEOUT_SECONDS)
-                self.copy_source()
-                yield
-            finally:
-                # A signal must not interrupt the cleanup. The program ends afterwards anyway.
-                signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
-                self._remove()
+        # Leaving this block closes the script's input, and waits until it has taken the node down.
+        with self._script.start("up") as process:
+            assert process.stdout
+            if process.stdout.readline() != "up\n":
+                raise ScenarioError("the local cluster did not start")
+            self._copy_source()
+            yield
 
     def start_kubernetes(self) -> None:
         self._script.run("kubernetes", *IMAGES.values())
 
-    def copy_source(self) -> None:
+    def _copy_source(self) -> None:
         files = Tool().run("git", "-C", str(REPOSITORY), "ls-files", "-z", "--cached", "--others", "--exclude-standard")
         for name in files.split("\0")[:-1]:
             # Git also lists files whose deletion is not staged.
@@ -54,8 +42,3 @@ class LocalCluster:
                 copy = self.node.source / name
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(REPOSITORY / name, copy, follow_symlinks=False)
-
-    def _remove(self) -> None:
-        self._script.run("down")
-        if self.node.source.exists():
-            shutil.rmtree(self.node.source)

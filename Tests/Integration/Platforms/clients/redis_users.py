@@ -84,12 +84,13 @@ class RedisUsers:
         reply = self._connect().call(*(word.encode() for word in words))
         return None if reply is None else reply.decode()
 
-    def write_large_values(self, clients: int, writes_each: int, value_bytes: int) -> Counter[str]:
+    def write_large_values(self, clients: int, writes_each: int, value_bytes: int, key_count: int) -> Counter[str]:
         """Writes from all clients at once, and reads each acknowledged value back. Returns how often each outcome occurred."""
 
         def write_all(client: int) -> list[str]:
             connection = self._connect(timeout_seconds=LARGE_WRITE_TIMEOUT_SECONDS, attempts=1)
-            return [self._write_large_value(connection, f"large:{value_bytes}:{client}:{n}", value_bytes) for n in range(writes_each)]
+            keys = [f"large:{value_bytes}:{(turn * clients + client) % key_count}" for turn in range(writes_each)]
+            return [self._write_large_value(connection, key, value_bytes) for key in keys]
 
         with ThreadPoolExecutor(clients) as pool:
             return Counter(outcome for outcomes in pool.map(write_all, range(clients)) for outcome in outcomes)
@@ -100,11 +101,11 @@ class RedisUsers:
             connection.call(b"SET", key.encode(), content)
             found = connection.call(b"GET", key.encode())
         except ErrorReply as error:
-            return f"refused: {error}"
+            return "deferred" if str(error).startswith("TRYAGAIN") else f"refused: {error}"
         except Failed as error:
             return f"broken: {error}"
         if found is None:
-            return "evicted"
+            return "missed"
         return "stored" if found == content else "corrupt"
 
     def _act(self, call: Callable[[RedisConnection, Value], None], connection: RedisConnection) -> None:

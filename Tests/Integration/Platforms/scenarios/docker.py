@@ -15,6 +15,10 @@ from target import DEPLOYMENT_FILES, REPOSITORY, Target
 # Prometheus and Grafana are left out, because their images cannot be pulled.
 NODES = ["node1", "node2", "node3", "node4", "node5"]
 LARGE_VALUE_BYTES = 8_000_000
+WRITERS = 20
+WRITES_EACH = 10
+# Together, these values take less than half of one node's store.
+KEYS_THAT_FIT = 5
 
 
 def start_nodes(project: ComposeProject, nodes: list[str], host: str = "peercache", network: str | None = None) -> Client:
@@ -50,18 +54,31 @@ def update(target: Target, report: Report) -> None:
         project.check_clean_stop()
 
 
+def write_large_values(client: Client, report: Report, key_count: int) -> int:
+    """Returns how many acknowledged values were missing when their writer read them back."""
+    outcomes = client.call("write_large_values", WRITERS, WRITES_EACH, LARGE_VALUE_BYTES, key_count)
+    is_orderly = outcomes.keys() <= {"stored", "missed", "deferred"}
+    has_progress = "stored" in outcomes and outcomes.get("deferred", 0) < WRITERS * WRITES_EACH / 2
+    report.check(is_orderly and has_progress, f"the writes to {key_count} keys ended as {outcomes}")
+    return int(outcomes.get("missed", 0))
+
+
 def large_values(target: Target, report: Report, node_count: int) -> None:
     """Twenty clients write 8 MB values to full nodes at the memory limit of compose.yaml."""
     with ComposeProject(target.local_node(), report, DEPLOYMENT_FILES) as project:
         client = start_nodes(project, NODES[:node_count], host="node1")
         # Each node has 96 MB for values, and each value has two replicas.
-        client.call("write_large_values", 2, max(600, 300 * node_count), 100_000)
+        fillers = max(1_200, 600 * node_count)
+        client.call("write_large_values", 1, fillers, 100_000, fillers)
         evictions = [client.call("metric", address, "evictions_total") for address in project.addresses()]
         report.check(all(evictions), f"the nodes are full, and have evicted {evictions} values")
 
-        outcomes = client.call("write_large_values", 20, 10, LARGE_VALUE_BYTES)
-        is_orderly = all(outcome.startswith(("stored", "evicted", "refused")) for outcome in outcomes)
-        report.check(is_orderly and "stored" in outcomes, f"the writes ended as {outcomes}")
+        misses = write_large_values(client, report, KEYS_THAT_FIT)
+        # A read that times out looks like a miss. Any other miss is a lost value.
+        (failed_reads,) = re.findall(r"reads_failed:(\d+)", client.call("command", "INFO", "stats"))
+        report.check(misses <= int(failed_reads), f"{misses} reads missed, and the node counts {failed_reads} failed reads")
+        # With a key for each write, the values in flight exceed the store, so one can be evicted before it is read back.
+        write_large_values(client, report, WRITERS * WRITES_EACH)
         project.check_no_restarts()
         for node in NODES[:node_count]:
             status = project.compose.run("exec", node, "bash", "-c", 'echo "$(</proc/1/status)"')
@@ -105,7 +122,8 @@ def documented_application(target: Target, report: Report) -> None:
 
 def early_stop(target: Target, report: Report) -> None:
     """Both programs obey SIGTERM as process 1 while they are still starting."""
-    docker = target.local_node().shell.with_arguments("docker")
+    shell = target.local_node().shell
+    docker = shell.with_arguments("docker")
     # The node waits for its secret on an input that stays open. The shop takes long to create this many products.
     slow_starts = {
         "peercache-node": ["--redis=127.0.0.1:6379", "--secret-file=/dev/stdin"],
@@ -121,7 +139,8 @@ def early_stop(target: Target, report: Report) -> None:
             wait_for("the container", lambda name=name: docker.run("inspect", "--format={{.State.Status}}", name).strip() != "created")
             # No program can handle a signal before the dynamic linker has loaded it.
             pause(1)
-            was_starting = docker.run("inspect", "--format={{.State.Running}}", name).strip() == "true" and not docker.run("logs", name)
+            is_running = docker.run("inspect", "--format={{.State.Running}}", name).strip() == "true"
+            was_starting = is_running and not shell.run("sh", "-c", f"docker logs {name} 2>&1")
             began_at = time.monotonic()
             docker.run("stop", name)
             seconds = time.monotonic() - began_at
