@@ -64,20 +64,21 @@ def write_large_values(client: Client, report: Report, key_count: int) -> int:
 
 
 def large_values(target: Target, report: Report, node_count: int) -> None:
-    """Twenty clients write 8 MB values to full nodes at the memory limit of compose.yaml."""
+    """Twenty clients write 8 MB values to empty and to full nodes at the memory limit of compose.yaml."""
     with ComposeProject(target.local_node(), report, DEPLOYMENT_FILES) as project:
         client = start_nodes(project, NODES[:node_count], host="node1")
+        misses = write_large_values(client, report, KEYS_THAT_FIT)
+        # A read that times out looks like a miss. The store has room, so any other miss is a lost value.
+        (failed_reads,) = re.findall(r"reads_failed:(\d+)", client.call("command", "INFO", "stats"))
+        report.check(misses <= int(failed_reads), f"{misses} reads missed, and the node counts {failed_reads} failed reads")
+
         # Each node has 96 MB for values, and each value has two replicas.
         fillers = max(1_200, 600 * node_count)
         client.call("write_large_values", 1, fillers, 100_000, fillers)
         evictions = [client.call("metric", address, "evictions_total") for address in project.addresses()]
         report.check(all(evictions), f"the nodes are full, and have evicted {evictions} values")
 
-        misses = write_large_values(client, report, KEYS_THAT_FIT)
-        # A read that times out looks like a miss. Any other miss is a lost value.
-        (failed_reads,) = re.findall(r"reads_failed:(\d+)", client.call("command", "INFO", "stats"))
-        report.check(misses <= int(failed_reads), f"{misses} reads missed, and the node counts {failed_reads} failed reads")
-        # With a key for each write, the values in flight exceed the store, so one can be evicted before it is read back.
+        # The values in flight now exceed the store, so one can be evicted before it is read back.
         write_large_values(client, report, WRITERS * WRITES_EACH)
         project.check_no_restarts()
         for node in NODES[:node_count]:
