@@ -6,6 +6,8 @@ internal import PeerCacheEngine
 struct FeedReader: Sendable {
     /// The pause between sweeps if only rejected rows remain. Such a row can be corrected, or its cache can be registered later.
     private static let idleSweepInterval = TimeSpan.seconds(10)
+    /// While polls skip the lower IDs, only a sweep finds a row that commits late. The pause is then this multiple of a sweep's duration.
+    private static let sweepPauseFactor = 5
     /// The pause between the batches of a sweep, which limits its load on the database.
     private static let sweepPause = Duration.milliseconds(20)
     /// If more rows than this are waiting, the reader clears the caches that fill its batches, which is much faster than removing keys.
@@ -112,11 +114,15 @@ struct FeedReader: Sendable {
     private func keepSweeping() async throws {
         var backoff = FeedBackoff.invalidations
         var sweptAt = ClusterClock.monotonicNow
+        var sweepDuration = TimeSpan.zero
         while true {
             try await backoff.wait()
-            if backlog.hasUnconfirmedRows || ClusterClock.monotonicNow - sweptAt >= Self.idleSweepInterval {
+            let startedAt = ClusterClock.monotonicNow
+            let pause = backlog.pollStart > 0 ? min(sweepDuration * Self.sweepPauseFactor, Self.idleSweepInterval) : Self.idleSweepInterval
+            if backlog.hasUnconfirmedRows || startedAt - sweptAt >= pause {
                 let failedTargets = try await sweep()
                 sweptAt = ClusterClock.monotonicNow
+                sweepDuration = sweptAt - startedAt
                 guard failedTargets.isEmpty else { continue }
             }
             backoff = .invalidations

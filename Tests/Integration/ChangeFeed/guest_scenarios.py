@@ -34,6 +34,30 @@ def inserted_ids(service: Service) -> None:
         expect("not yet defined" in error, "A write without a sequence has defined lastval().")
 
 
+def writer_settings(service: Service) -> None:
+    """The triggers leave the writer's settings as they were. They use no type, function or operator from its `search_path`."""
+    unusable = "RETURNS boolean LANGUAGE sql AS 'SELECT 1 / 0 = 1'"
+    shadows = f"""
+        CREATE SCHEMA own;
+        CREATE FUNCTION own.texteq(text, text) {unusable};
+        CREATE FUNCTION own.textne(text, text) {unusable};
+        CREATE FUNCTION own.current_setting(text, boolean) {unusable};
+        CREATE FUNCTION own.set_config(text, text, boolean) {unusable};
+        CREATE OPERATOR own.= (LEFTARG = text, RIGHTARG = text, FUNCTION = own.texteq);
+        CREATE OPERATOR own.<> (LEFTARG = text, RIGHTARG = text, FUNCTION = own.textne);
+        CREATE TYPE own.text AS ENUM ();
+        CREATE TYPE own.regclass AS ENUM ()
+    """
+    settings = {"search_path": "own, pg_catalog, public", "bytea_output": "escape", "DateStyle": "German, DMY", "TimeZone": "<+09>-09"}
+    show = "; ".join(f"SHOW {name}" for name in settings)
+    with migrated_database(service, f"{PRODUCTS_SQL}; {shadows}") as database, database.session() as session:
+        session.execute("; ".join(f"SELECT pg_catalog.set_config('{name}', '{value}', false)" for name, value in settings.items()))
+        for write, recorded in [("INSERT INTO products VALUES (1, 1)", BOTH_KEYS), (RAISE_PRICES, BOTH_KEYS), ("UPDATE products SET id = 1", [])]:
+            expect_recorded(session, f"BEGIN; {write}", recorded)
+            shown = session.execute(f"{show}; COMMIT; {show}")
+            expect(shown == 2 * list(settings.values()), f"After `{write}`, the settings are {shown}.")
+
+
 def restored_changes(service: Service) -> None:
     """A dump restores the triggers. A restored row whose ID a new transaction assigns again neither fails nor hides that write."""
     with migrated_database(service) as original, service.database.other_database("restored") as restored:
@@ -126,4 +150,12 @@ def serializable_connection(service: Service) -> None:
     database.execute(f"DROP TABLE orders; ALTER ROLE feed RESET default_transaction_isolation; {reconnect}; {RAISE_PRICES}")
 
 
-GUEST_SCENARIOS = (inserted_ids, restored_changes, replicated_clone, concurrent_migrations, blocked_migration, serializable_connection)
+GUEST_SCENARIOS = (
+    inserted_ids,
+    writer_settings,
+    restored_changes,
+    replicated_clone,
+    concurrent_migrations,
+    blocked_migration,
+    serializable_connection,
+)

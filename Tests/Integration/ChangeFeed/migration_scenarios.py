@@ -7,6 +7,7 @@ from pathlib import Path
 from catalog import PRESENT_IDS, RAISE_PRICES, differences, expect_fresh, warm
 from scratch import (
     BOTH_KEYS,
+    CHANGES,
     FEED_SCHEMA,
     PRODUCTS_SQL,
     expect_recorded,
@@ -29,6 +30,14 @@ PRICES = {
     "integer": ("NULL", "1"),
 }
 FIRST_VERSION_WITH_VIRTUAL_COLUMNS = 180_000
+# `PostgreSQLStatements.rowsMax`.
+RECORDED_ROWS_MAX = 1_000
+# `PostgreSQLStatements.comparedRowsMax`, divided by `rowsPerSample`.
+SAMPLES_MAX = 1_000
+
+
+def has_virtual_columns(service: Service) -> bool:
+    return int(service.database.execute("SHOW server_version_num")[0]) >= FIRST_VERSION_WITH_VIRTUAL_COLUMNS
 
 
 def unchanged_rows(service: Service) -> None:
@@ -41,9 +50,52 @@ def unchanged_rows(service: Service) -> None:
         expect_recorded(session, f"{RAISE_VIEWS} WHERE id = 1", ["products|key|1"])
         expect_recorded(session, RAISE_VIEWS, ["products|all|"])
         expect_recorded(session, RAISE_PRICES, ["offers|all|", "products|all|"])
+        keys_and_all = ["products|all|", *sorted(f"products|key|{product}" for product in range(1, RECORDED_ROWS_MAX + 1))]
+        in_order = "DO $$ BEGIN FOR product IN 1..1500 LOOP UPDATE products SET views = 0 WHERE id = product; END LOOP; END $$"
+        expect_recorded(session, f"BEGIN ISOLATION LEVEL SERIALIZABLE; {in_order}; COMMIT", keys_and_all)
         expect_recorded(session, "UPDATE products SET id = 0 WHERE id = 1", sorted([*BOTH_KEYS, "offers|key|0", "products|key|0"]))
         expect_recorded(session, "INSERT INTO products VALUES (1)", BOTH_KEYS)
         expect_recorded(session, "DELETE FROM products WHERE id = 1", BOTH_KEYS)
+
+
+def huge_update(service: Service) -> None:
+    """The triggers stop queueing rows at their limit, and clear the caches instead. The counters skip most of the way there."""
+    counters = "SELECT 'peercache.' || proname || '_samples' AS name FROM pg_proc WHERE proname ~ '^peercache_key'"
+    with migrated_database(service) as database, database.session() as session:
+        session.execute("INSERT INTO products (price) SELECT generate_series(1, 10000)")
+        for samples_left, recorded in [(50, []), (1, ["offers|all|", "products|all|"])]:
+            skip = f"DO $$ BEGIN PERFORM set_config(name, '{SAMPLES_MAX - samples_left}', true) FROM ({counters}) AS counters; END $$"
+            expect_recorded(session, f"BEGIN; {skip}; UPDATE products SET price = price; COMMIT", recorded)
+
+
+def large_values(service: Service) -> None:
+    """An update of a small column reads no large value of its row, with or without watched columns."""
+    table = f"{PRODUCTS_SQL}; ALTER TABLE products ADD title text, ADD document text, ALTER document SET STORAGE EXTERNAL"
+    blocks_read = "SELECT pg_stat_get_xact_blocks_fetched(reltoastrelid) FROM pg_class WHERE relname = 'products'"
+    with migrated_database(service, table) as database:
+        database.execute("INSERT INTO products (price, document) VALUES (1, repeat('a', 1000000))")
+        for update in (RAISE_VIEWS, RAISE_PRICES, "UPDATE products SET title = 'new'"):
+            blocks = database.execute(f"BEGIN; {update}; {blocks_read}; COMMIT")
+            expect(blocks == ["0"], f"`{update}` read {blocks} blocks of the document.")
+        with database.session() as session:
+            expect_recorded(session, "UPDATE products SET document = document || ''", [])
+            expect_recorded(session, "UPDATE products SET document = repeat('b', 1000000)", ["products|key|1"])
+
+
+def failing_virtual_column(service: Service) -> None:
+    """A virtual column that divides by zero fails no write, whether it was added before or after the migration."""
+    if not has_virtual_columns(service):
+        print("skipped because this version has no virtual columns, ", end="")
+        return
+    add_column = "ALTER TABLE products ADD {} integer GENERATED ALWAYS AS (price / views) VIRTUAL"
+    with migrated_database(service, f"{PRODUCTS_SQL}; {add_column.format('early')}") as database, database.session() as session:
+        for change in (add_column.format("late"), "ALTER TABLE products DROP early", "ALTER TABLE products DROP late"):
+            expect_recorded(session, "INSERT INTO products (id, price) VALUES (1, 1)", BOTH_KEYS)
+            expect_recorded(session, "UPDATE products SET price = price", [])
+            expect_recorded(session, RAISE_PRICES, BOTH_KEYS)
+            expect_recorded(session, RAISE_VIEWS, ["products|key|1"])
+            expect_recorded(session, "DELETE FROM products", BOTH_KEYS)
+            database.execute(change)
 
 
 def compared_types(service: Service) -> None:
@@ -85,11 +137,13 @@ def changed_columns(service: Service) -> None:
         database.execute("ALTER TABLE products ALTER id TYPE bigint, ALTER price TYPE numeric, ADD added integer DEFAULT 7")
         expect_recorded(pooled, "UPDATE products SET price = price", [])
         expect_recorded(pooled, RAISE_VIEWS, ["products|key|1"])
+        expect_recorded(pooled, "UPDATE products SET added = 8", ["products|key|1"])
         for write in (RAISE_PRICES, "DELETE FROM products", "INSERT INTO products VALUES (1)"):
             expect_recorded(pooled, write, BOTH_KEYS)
 
         database.execute("ALTER TABLE products DROP price")
         expect_recorded(pooled, RAISE_VIEWS, BOTH_KEYS)
+        expect_recorded(pooled, "UPDATE products SET views = views", ["offers|key|1"])
 
 
 def failing_trigger(service: Service) -> None:
@@ -106,10 +160,9 @@ def failing_trigger(service: Service) -> None:
 def generated_columns(service: Service) -> None:
     """A stored column works like any other. A virtual one is reported, and its cache keeps following the database."""
     database = service.database
-    has_virtual_columns = int(database.execute("SHOW server_version_num")[0]) >= FIRST_VERSION_WITH_VIRTUAL_COLUMNS
     with clearing(service, 1):
         database.execute("BEGIN; ALTER TABLE products RENAME code TO source; ALTER TABLE products ADD code uuid; COMMIT")
-    for storage, problems in [("STORED", 0), ("", 1)] if has_virtual_columns else [("STORED", 0)]:
+    for storage, problems in [("STORED", 0), ("", 1)] if has_virtual_columns(service) else [("STORED", 0)]:
         with clearing(service, 1):
             database.execute(f"ALTER TABLE products DROP code, ADD code uuid GENERATED ALWAYS AS (source) {storage}")
         expect_problems(service, problems, "virtual generated column")
@@ -125,6 +178,15 @@ def narrow_table(service: Service) -> None:
     """The migration accepts a hand-written table whose IDs have only four bytes."""
     table = f"CREATE SCHEMA {FEED_SCHEMA} CREATE TABLE peercache_changes (id serial PRIMARY KEY, cache text, kind text, value text)"
     with migrated_database(service, f"{PRODUCTS_SQL}; {table}") as database, database.session() as session:
+        expect_recorded(session, "INSERT INTO products (price) VALUES (1)", BOTH_KEYS)
+
+
+def deferrable_keys(service: Service) -> None:
+    """The migration accepts a hand-written table whose keys are deferrable, and keeps its rows."""
+    columns = "id bigserial PRIMARY KEY DEFERRABLE, cache text, kind text, value text, UNIQUE (id, cache) DEFERRABLE INITIALLY DEFERRED"
+    table = f"CREATE SCHEMA {FEED_SCHEMA} CREATE TABLE peercache_changes ({columns}); INSERT INTO {CHANGES} (cache) VALUES ('waiting')"
+    with migrated_database(service, f"{PRODUCTS_SQL}; {table}") as database, database.session() as session:
+        expect(session.execute(f"SELECT cache FROM {CHANGES}") == ["waiting"], "The migration lost a row.")
         expect_recorded(session, "INSERT INTO products (price) VALUES (1)", BOTH_KEYS)
 
 
@@ -178,12 +240,16 @@ def partitions_under_load(service: Service) -> None:
 
 MIGRATION_SCENARIOS = (
     unchanged_rows,
+    huge_update,
+    large_values,
+    failing_virtual_column,
     compared_types,
     columns_named_old_and_new,
     changed_columns,
     failing_trigger,
     generated_columns,
     narrow_table,
+    deferrable_keys,
     earlier_triggers,
     partitions_under_load,
 )

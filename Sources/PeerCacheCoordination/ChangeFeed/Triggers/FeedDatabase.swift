@@ -58,8 +58,8 @@ final class FeedDatabase: Sendable {
         }
     }
 
-    func record(_ report: TriggerReport) async throws {
-        _ = try await execute(statements.record(report))
+    func record(version: String, of rule: ChangeFeed.Rule) async throws {
+        _ = try await execute(statements.record(version: version, of: rule))
     }
 
     private func readChanges(_ statement: String) async throws -> [StoredRow] {

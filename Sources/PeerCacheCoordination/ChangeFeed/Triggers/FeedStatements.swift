@@ -31,9 +31,9 @@ extension FeedStatements {
         return "DELETE FROM \(changesTable) WHERE id IN (\(list))"
     }
 
-    func record(_ report: TriggerReport) -> String {
+    func record(version: String, of rule: ChangeFeed.Rule) -> String {
         """
-        INSERT INTO \(versionsTable) (name, version) VALUES (\(literal(report.name)), \(literal(report.versionToRecord)))
+        INSERT INTO \(versionsTable) (name, version) VALUES (\(literal(rule.name)), \(literal(version)))
         ON CONFLICT (name) DO UPDATE SET version = excluded.version
         """
     }

@@ -3,6 +3,13 @@ extension PostgreSQLStatements {
     /// The lowest ID that a trigger assigns. It is far above the IDs from the table's sequence.
     private static let firstID: Int64 = 1 << 62
     private static let idsPerTransaction: Int64 = 1 << 22
+    /// The settings under which a trigger's function reads a key and records it.
+    private static let recordingSettings = [
+        (name: "search_path", value: "pg_catalog, pg_temp"),
+        (name: "bytea_output", value: "hex"),
+        (name: "DateStyle", value: "ISO"),
+        (name: "TimeZone", value: "UTC"),
+    ]
 
     /// Returns an expression for the ID after which a transaction's rows are numbered.
     ///
@@ -30,39 +37,87 @@ extension PostgreSQLStatements {
         """
     }
 
-    func createFunctions(for rule: ChangeFeed.Rule) -> String {
-        [createFunction(for: rule), restrictFunction(of: rule), createComparison(for: rule)].compactMap(\.self).joined(separator: "\n")
+    /// Returns the steps of a migration that create the rule's function. The database completes its text with the table's columns.
+    ///
+    /// The function runs with its owner's privileges and its own settings, so a writer's role and session make no difference. It applies
+    /// the settings itself, and only if it records something, because `SET` clauses would make a skipped row twice as expensive.
+    /// **Until then, the writer's `search_path` is in effect, so all types and functions need their schema, and no operator is safe.**
+    func createFunction(for rule: ChangeFeed.Rule) -> String {
+        let settings = Self.recordingSettings
+        let save = settings.map { "pg_catalog.current_setting('\($0.name)')" }
+        let apply = settings.map { "pg_catalog.set_config('\($0.name)', '\($0.value)', true)" }
+        let restore = settings.enumerated().map { "set_config('\($1.name)', writer_settings[\($0 + 1)], true)" }
+        let beforeComparison = """
+            CREATE OR REPLACE FUNCTION \(function(of: rule)) RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+            AS \(Self.bodyQuote)
+            DECLARE
+                row_count pg_catalog.text := coalesce(pg_catalog.current_setting(\(counter(of: rule)), true), '');
+                are_equal boolean;
+            BEGIN
+                IF pg_catalog.texteq(row_count, 'all') THEN
+                    RETURN NULL;
+                END IF;
+                IF pg_catalog.texteq(TG_OP, 'UPDATE') AND pg_catalog.textne(row_count, '\(Self.rowsMax + 1)') THEN
+                    BEGIN
+                        IF
+            """
+        let afterComparison = """
+            THEN
+                            RETURN NULL;
+                        END IF;
+                    EXCEPTION WHEN OTHERS THEN
+                        BEGIN
+                            \(retryComparison(for: rule));
+                        EXCEPTION WHEN OTHERS THEN
+                            are_equal := false;
+                        END;
+                        IF are_equal THEN
+                            RETURN NULL;
+                        END IF;
+                    END;
+                END IF;
+                DECLARE
+                    writer_settings pg_catalog.text[] := ARRAY[\(save.joined(separator: ", "))];
+                BEGIN
+                    PERFORM \(apply.joined(separator: ", "));
+            \(recordChange(for: rule))
+                    PERFORM \(restore.joined(separator: ", "));
+                END;
+                RETURN NULL;
+            END \(Self.bodyQuote)
+            """
+        return """
+            EXECUTE concat_ws(' ', \(literal(beforeComparison)), \(comparisonText(for: rule)), \(literal(afterComparison)));
+            \(restrictFunction(of: rule))
+            """
     }
 
-    /// The function runs with its owner's privileges and its own settings, so a writer's role and session make no difference.
+    /// Returns the block of the function that records a change. Its types need their schema, because they are resolved before it runs.
     ///
     /// It records nothing for a replicated write if the table of changes is replicated too, because the publisher's rows then arrive
     /// with the write. An ID can be taken if its row was restored from another server, and the time in microseconds then replaces it.
-    private func createFunction(for rule: ChangeFeed.Rule) -> String {
+    private func recordChange(for rule: ChangeFeed.Rule) -> String {
         let insert = "INSERT INTO \(changesTable) (id, cache, kind, value) OVERRIDING SYSTEM VALUE"
         let fields = "\(literal(rule.target.cache)), change_kind, change_value"
         let nextID = "\(idBeforeRows(ofTransaction: "txid_current()")) + \(increment(setting: "'peercache.recorded_rows'"))::bigint"
         return """
-            CREATE OR REPLACE FUNCTION \(function(of: rule)) RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-            SET search_path = pg_catalog, pg_temp SET bytea_output = hex SET DateStyle = ISO SET TimeZone = UTC
-            AS \(Self.bodyQuote)
+            <<recording>>
             DECLARE
-                row_count text := current_setting(\(counter(of: rule)), true);
-                changes regclass := to_regclass(\(literal(changesTable)));
-                images text[];
-                change_kind text := 'all';
-                change_values text[] := '{NULL}';
-                change_value text;
+                changes pg_catalog.regclass := to_regclass(\(literal(changesTable)));
+                images pg_catalog.text[];
+                change_kind pg_catalog.text := 'all';
+                change_values pg_catalog.text[] := '{NULL}';
+                change_value pg_catalog.text;
                 change_id bigint;
             BEGIN
-                IF row_count = 'all' OR changes IS NULL THEN
-                    RETURN NULL;
-                END IF;
+                EXIT recording WHEN changes IS NULL;
                 IF current_setting('session_replication_role') = 'replica' THEN
-                    IF EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = changes) THEN
-                        RETURN NULL;
-                    END IF;
+                    EXIT recording WHEN EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = changes);
                 END IF;
+                IF TG_OP = 'UPDATE' AND row_count <> '\(Self.rowsMax + 1)' THEN
+                    row_count := \(increment(setting: counter(of: rule)));
+                END IF;
+            \(discardSupersededRows(of: rule))
             \(readColumn(of: rule))
                 FOREACH change_value IN ARRAY change_values LOOP
                     change_id := \(nextID);
@@ -75,8 +130,26 @@ extension PostgreSQLStatements {
                 IF change_kind = 'all' THEN
                     PERFORM set_config(\(counter(of: rule)), 'all', true);
                 END IF;
-                RETURN NULL;
-            END \(Self.bodyQuote);
+            END;
+            """
+    }
+
+    /// Returns the part of the function that deletes the transaction's keys and tags once it reaches the limit. The feed would otherwise
+    /// invalidate them one by one before it finds the `all`. A serializable transaction keeps them, because its search for them would
+    /// conflict with other writers.
+    private func discardSupersededRows(of rule: ChangeFeed.Rule) -> String {
+        let base = idBeforeRows(ofTransaction: "txid_current()")
+        return """
+                IF row_count = '\(Self.rowsMax + 1)' AND current_setting('transaction_isolation') <> 'serializable' THEN
+                    BEGIN
+                        change_id := \(base);
+                        DELETE FROM \(changesTable)
+                        WHERE id BETWEEN change_id AND change_id + \(Self.idsPerTransaction - 1)
+                            AND cache = \(literal(rule.target.cache)) AND kind <> 'all';
+                    EXCEPTION WHEN OTHERS THEN
+                        NULL;
+                    END;
+                END IF;
             """
     }
 
@@ -89,7 +162,7 @@ extension PostgreSQLStatements {
         guard let column = rule.column.map(identifier) else { return "" }
         let prefix = literal(rule.prefix)
         return """
-                IF TG_LEVEL = 'ROW' AND row_count IS DISTINCT FROM '\(Self.rowsMax + 1)' THEN
+                IF TG_LEVEL = 'ROW' AND row_count <> '\(Self.rowsMax + 1)' THEN
                     BEGIN
                         images := ARRAY[OLD.\(column)::text, NEW.\(column)::text];
                     EXCEPTION WHEN OTHERS THEN
@@ -115,32 +188,5 @@ extension PostgreSQLStatements {
         EXECUTE \(literal("GRANT EXECUTE ON FUNCTION \(function(of: rule)) TO "))
             || (SELECT relowner::regrole FROM pg_class WHERE oid = \(literal(table(of: rule)))::regclass);
         """
-    }
-
-    /// A trigger's condition calls this function with the writer's privileges. It retries like ``readColumn(of:)``, and treats the rows
-    /// as different if a column is missing.
-    private func createComparison(for rule: ChangeFeed.Rule) -> String? {
-        guard rule.watchedColumns != nil else { return nil }
-        func compare(_ rows: String...) -> String {
-            let images = rows.map { row in rule.columns.map { "\(row).\(identifier($0))" }.joined(separator: ", ") }
-            return "pg_catalog.record_image_eq(\(images.map { "ROW(\($0))" }.joined(separator: ", ")))"
-        }
-        return """
-            CREATE OR REPLACE FUNCTION \(comparison(of: rule))(old_row anyelement, new_row anyelement) RETURNS boolean LANGUAGE plpgsql
-            AS \(Self.bodyQuote)
-            DECLARE
-                are_equal boolean;
-            BEGIN
-                RETURN \(compare("old_row", "new_row"));
-            EXCEPTION WHEN OTHERS THEN
-                BEGIN
-                    EXECUTE \(literal("SELECT \(compare("($1)", "($2)"))")) INTO are_equal USING old_row, new_row;
-                    RETURN are_equal;
-                EXCEPTION WHEN OTHERS THEN
-                    RETURN false;
-                END;
-            END \(Self.bodyQuote);
-            GRANT EXECUTE ON FUNCTION \(comparison(of: rule))(anyelement, anyelement) TO PUBLIC;
-            """
     }
 }

@@ -8,9 +8,12 @@ extension PostgreSQLStatements {
     private static let migrationTimeout = "30s"
     /// The longest wait for a table. It exceeds the default `deadlock_timeout`, after which autovacuum gives way.
     private static let tableTimeout = "2s"
+    /// About the most updated rows that a transaction compares for each rule. Each waits in the server's memory until its statement ends.
+    private static let comparedRowsMax = 1_000_000
+    private static let rowsPerSample = 1_000
 
     var migration: [String] {
-        let perRule = rules.map { [createFunctions(for: $0), createTriggers(for: $0)].joined(separator: "\n") }
+        let perRule = rules.map { [createFunction(for: $0), createTriggers(for: $0)].joined(separator: "\n") }
         return ([createSharedObjects] + perRule).map(guarded)
     }
 
@@ -19,7 +22,6 @@ extension PostgreSQLStatements {
             """
             \(lockBeforeDroppingTriggers(of: rule))
             DROP FUNCTION IF EXISTS \(function(of: rule)) CASCADE;
-            DROP FUNCTION IF EXISTS \(comparison(of: rule))(anyelement, anyelement);
             """
         }
         let dropUnusedObjects = """
@@ -62,7 +64,8 @@ extension PostgreSQLStatements {
     }
 
     /// The conditions avoid steps that need a privilege or a lock even if there is nothing to do. The table's sequence serves
-    /// hand-written triggers, and those of earlier releases. A hand-written table can have IDs that are too narrow.
+    /// hand-written triggers, and those of earlier releases. A hand-written table can have IDs that are too narrow, or a deferrable
+    /// key, with which the triggers' `ON CONFLICT` would fail.
     private var createSharedObjects: String {
         let requiredColumns = rules.flatMap(requireColumns).map { "PERFORM FROM (\($0)) AS required;" }
         return """
@@ -79,6 +82,20 @@ extension PostgreSQLStatements {
             ) THEN
                 ALTER TABLE \(changesTable) ALTER id TYPE bigint;
             END IF;
+            DECLARE
+                deferrable_key record;
+            BEGIN
+                FOR deferrable_key IN
+                    SELECT conname, regexp_replace(pg_get_constraintdef(oid), ' DEFERRABLE( INITIALLY DEFERRED)?$', '') AS definition
+                    FROM pg_constraint
+                    WHERE conrelid = \(literal(changesTable))::regclass AND condeferrable AND contype IN ('p', 'u', 'x')
+                LOOP
+                    EXECUTE format(
+                        'ALTER TABLE %1$s DROP CONSTRAINT %2$I, ADD CONSTRAINT %2$I %3$s',
+                        \(literal(changesTable)), deferrable_key.conname, deferrable_key.definition
+                    );
+                END LOOP;
+            END;
             \(createVersionsTable);
             IF to_regprocedure(\(literal(readCommittedSignature))) IS NULL THEN
             \(createReadCommittedProcedure)
@@ -90,10 +107,6 @@ extension PostgreSQLStatements {
     private func createTriggers(for rule: ChangeFeed.Rule) -> String {
         let table = table(of: rule)
         let triggers = "SELECT FROM pg_trigger WHERE tgrelid = \(literal(table))::regclass"
-        // Comparing the rows' bytes needs no equality operator, which types such as `json` lack.
-        let compare = rule.watchedColumns == nil ? "pg_catalog.record_image_eq" : comparison(of: rule)
-        // Without the asterisks, the names would be ambiguous in a table that has a column named `old` or `new`.
-        let areEqual = "\(compare)(OLD.*, NEW.*)"
         return """
             IF NOT EXISTS (\(triggers) AND tgname = '\(rule.name)' AND tgtype & \(Self.updateEventBit) = 0)
                 OR NOT EXISTS (\(triggers) AND tgname = '\(rule.name)_update')
@@ -102,10 +115,10 @@ extension PostgreSQLStatements {
                 DROP TRIGGER IF EXISTS \(rule.name) ON \(table);
                 DROP TRIGGER IF EXISTS \(rule.name)_update ON \(table);
                 CREATE TRIGGER \(rule.name) AFTER INSERT OR DELETE ON \(table) FOR EACH ROW
-                WHEN (\(condition(for: rule, skipping: "false")))
+                WHEN (\(insertOrDeleteCondition(for: rule)))
                 EXECUTE FUNCTION \(function(of: rule));
                 CREATE TRIGGER \(rule.name)_update AFTER UPDATE ON \(table) FOR EACH ROW
-                WHEN (\(condition(for: rule, skipping: areEqual)))
+                WHEN (\(updateCondition(for: rule)))
                 EXECUTE FUNCTION \(function(of: rule));
             END IF;
             IF NOT EXISTS (\(triggers) AND tgname = '\(rule.name)_truncate') THEN
@@ -132,16 +145,25 @@ extension PostgreSQLStatements {
         """
     }
 
-    /// Returns a row trigger's condition, which counts the rows that it accepts. It must not name a column, because PostgreSQL would
-    /// then refuse to drop that column or to change its type.
-    private func condition(for rule: ChangeFeed.Rule, skipping isUnchanged: String) -> String {
-        let rowCount = "current_setting(\(counter(of: rule)), true)"
-        return """
-            CASE
-                    WHEN \(rowCount) IN ('\(Self.rowsMax + 1)', 'all') THEN false
-                    WHEN \(isUnchanged) THEN false
-                    ELSE \(increment(setting: counter(of: rule))) IS NOT NULL
-                END
-            """
+    /// The condition counts the rows that it accepts.
+    private func insertOrDeleteCondition(for rule: ChangeFeed.Rule) -> String {
+        "CASE WHEN \(isOverLimit(rule)) THEN false ELSE \(increment(setting: counter(of: rule))) IS NOT NULL END"
+    }
+
+    /// Only the function knows whether a row has changed. The condition limits how many rows PostgreSQL queues for it. It counts only a
+    /// sample of them, chosen by their position, because changing a setting for every row would slow down bulk updates.
+    private func updateCondition(for rule: ChangeFeed.Rule) -> String {
+        """
+        CASE
+            WHEN \(isOverLimit(rule)) THEN false
+            WHEN hashtid(OLD.ctid) % \(Self.rowsPerSample) <> 0 THEN true
+            WHEN \(increment(setting: sampleCounter(of: rule)))::integer <= \(Self.comparedRowsMax / Self.rowsPerSample) THEN true
+            ELSE set_config(\(counter(of: rule)), '\(Self.rowsMax + 1)', true) IS NOT NULL
+        END
+        """
+    }
+
+    private func isOverLimit(_ rule: ChangeFeed.Rule) -> String {
+        "current_setting(\(counter(of: rule)), true) IN ('\(Self.rowsMax + 1)', 'all')"
     }
 }

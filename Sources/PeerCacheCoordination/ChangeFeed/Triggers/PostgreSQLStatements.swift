@@ -1,9 +1,8 @@
 /// The SQL of a change feed in PostgreSQL. The extensions have the migration, the triggers' functions and the inspection.
 ///
 /// Each rule has a function, two row triggers and a trigger for `TRUNCATE`. Statement triggers would miss logical replication and direct
-/// writes to partitions. To keep bulk writes cheap, the row triggers' conditions count the transaction's changed rows in a local setting.
-/// Above a limit, the function records one `all`, and the conditions skip the remaining rows. A rollback resets the setting along with
-/// the rows.
+/// writes to partitions. To keep bulk writes cheap, the row triggers count the transaction's changed rows in a local setting. Above a
+/// limit, the function records one `all`, and the triggers skip the remaining rows. A rollback resets the setting along with the rows.
 struct PostgreSQLStatements: FeedStatements {
     /// The most rows that a transaction records one by one for each rule.
     static let rowsMax = 1_000
@@ -73,13 +72,13 @@ struct PostgreSQLStatements: FeedStatements {
         "\(identifier(schema)).\(rule.name)()"
     }
 
-    /// The function that compares the watched columns of two rows.
-    func comparison(of rule: ChangeFeed.Rule) -> String {
-        "\(identifier(schema)).\(rule.name)_equal"
-    }
-
     /// The name of the setting that holds the transaction's row count, or `all` once the transaction has recorded that.
     func counter(of rule: ChangeFeed.Rule) -> String {
         literal("peercache.\(rule.name)")
+    }
+
+    /// The name of the setting that holds the transaction's count of sampled updates, including those that change nothing.
+    func sampleCounter(of rule: ChangeFeed.Rule) -> String {
+        literal("peercache.\(rule.name)_samples")
     }
 }

@@ -5,6 +5,9 @@ internal import PeerCacheEngine
 ///
 /// A cache is cleared at every check while one of its rules has a problem, and once after its triggers have changed. The database stores
 /// the last version of the triggers, so a new holder notices earlier changes, and does not clear the caches without a reason.
+///
+/// A standby also clears a cache at every check if one of its rules has an ambiguous type. The holder may lack that rule, and would then
+/// apply its rows as exact keys and delete them before the standby sees them.
 final class TriggerChecker: Sendable {
     private typealias Finding = (rule: ChangeFeed.Rule, report: TriggerReport)
 
@@ -62,9 +65,12 @@ final class TriggerChecker: Sendable {
             problems.append(Self.serializable)
         }
         for (rule, report) in findings where scope.includes(cache: rule.target.cache) {
+            let mayLoseRows = scope != .holder && report.ambiguousType != nil
+            // The standby's own version makes the next holder that has the rule clear the cache once more.
+            let version = mayLoseRows ? "\(report.versionToRecord) standby" : report.versionToRecord
             // A rule for an unknown cache records no version, so it is reported at every check.
-            let hasChanged = report.versionToRecord != report.recordedVersion
-            guard hasChanged || report.problem != nil else { continue }
+            let hasChanged = version != report.recordedVersion
+            guard hasChanged || mayLoseRows || report.problem != nil else { continue }
             guard let group = FeedBatch.group(clearing: rule.target.cache, peer: peer) else {
                 problems.append("\(rule.summary): \(FeedBatch.Rejection.unknownCache.rawValue)")
                 continue
@@ -76,7 +82,7 @@ final class TriggerChecker: Sendable {
             guard isCleared, hasChanged, report.problem != .hiddenRows else { continue }
             monitor.clearedForNewTriggers(cache: rule.target.cache)
             _ = try await table.query("recording the triggers", onTimeout: reportUnchecked) { [database] in
-                try await database.record(report)
+                try await database.record(version: version, of: rule)
             }
         }
         return problems

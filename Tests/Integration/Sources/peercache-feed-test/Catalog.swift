@@ -10,6 +10,8 @@ struct Catalog: Sendable {
         case next
         /// This release adds the cache `offers` with a rule that watches only the price.
         case canary
+        /// This release adds a rule on a `citext` column to the cache `names`.
+        case aliases
         /// This release has only the rule for the products' IDs.
         case benchmark
         /// This release keeps the feed's tables in their own schema.
@@ -31,6 +33,8 @@ struct Catalog: Sendable {
                 return .postgreSQL([products] + others + Samples.rules)
             case .canary:
                 return .postgreSQL([products] + others + Samples.rules + [Self.offersRule])
+            case .aliases:
+                return .postgreSQL([products] + others + Samples.rules + [.key(table: "aliases", column: "name", cache: "names")])
             case .benchmark:
                 return .postgreSQL([products])
             case .separate:

@@ -27,6 +27,7 @@ struct Commands: Sendable {
         var hasDatabaseMismatch: Bool
         var databaseFailures: Int
         var delayedDeletions: Int
+        var fetches: Int
     }
 
     private static let pollInterval = Duration.milliseconds(5)
@@ -79,7 +80,8 @@ struct Commands: Sendable {
             triggerErrors: feedStatus.triggerErrors,
             hasDatabaseMismatch: feedStatus.hasDatabaseMismatch,
             databaseFailures: feedStatus.databaseFailures,
-            delayedDeletions: connection.delayedDeletions.load(ordering: .relaxed)
+            delayedDeletions: connection.delayedDeletions.load(ordering: .relaxed),
+            fetches: connection.fetches.load(ordering: .relaxed)
         )
     }
 

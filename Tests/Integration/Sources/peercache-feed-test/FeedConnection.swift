@@ -8,6 +8,7 @@ final class FeedConnection: Sendable {
     let delaysDeletions = Atomic(false)
     let delayedDeletions = Atomic(0)
     let hangsNextPoll = Atomic(false)
+    let fetches = Atomic(0)
 
     private let database: Database
 
@@ -16,8 +17,11 @@ final class FeedConnection: Sendable {
     }
 
     func execute(_ statement: String) async throws -> [String] {
-        if statement.contains("WHERE id >"), hangsNextPoll.exchange(false, ordering: .relaxed) {
-            try await Database(settings: "user=feed").query("SELECT pg_sleep(3600)")
+        if statement.contains("WHERE id >") {
+            fetches.add(1, ordering: .relaxed)
+            if hangsNextPoll.exchange(false, ordering: .relaxed) {
+                try await Database(settings: "user=feed").query("SELECT pg_sleep(3600)")
+            }
         }
         while statement.hasPrefix("DELETE"), delaysDeletions.load(ordering: .relaxed) {
             delayedDeletions.add(1, ordering: .relaxed)
