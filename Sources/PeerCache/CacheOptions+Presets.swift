@@ -1,13 +1,30 @@
-/// Presets for the common kinds of caches. To change further options, assign a preset to a variable and set its properties.
+internal import PeerCacheEngine
+
+/// Presets for the three kinds of cache. To change further options, assign a preset to a variable and set its properties.
 extension CacheOptions {
+    /// Returns options for values that a loader or a `getOrLoad` closure can restore, such as rows of a database.
+    ///
+    /// These values are evicted before cache-only ones. A peer that may have missed invalidations drops them, including those that were
+    /// written with `set`.
+    /// - Parameter ttl: The time to live. It limits how long a value stays stale if its invalidation is forgotten or lost.
+    public static func reloadable(ttl: Duration) -> CacheOptions {
+        var options = CacheOptions(ttl: ttl)
+        options.presetKind = .reloadable
+        return options
+    }
+
     /// Returns options for values that no loader can restore, such as counters.
     ///
     /// Each value has three replicas, and two of them store a write before it returns, so the value survives the crash of one peer out of
     /// three or more. The near cache is off, so a write is immediately visible on all peers while the key's owner responds. If no replica
     /// responds, a read throws instead of returning nil.
+    ///
+    /// These values are evicted after reloadable ones and handed off before them, even if some come from a loader or `getOrLoad`.
     /// - Parameter ttl: The time to live, or nil to keep values until they are evicted.
     public static func cacheOnly(ttl: Duration? = nil) -> CacheOptions {
-        CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        var options = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        options.presetKind = .cacheOnly
+        return options
     }
 
     /// Returns options for sessions. They are those of ``cacheOnly(ttl:)``, and also keep the keys out of logs and the admin page.

@@ -2,7 +2,7 @@ package import PeerCacheEngine
 
 /// The expiry, replication and loading settings of one cache. Use the same options for a cache on all peers.
 ///
-/// The defaults suit values that a loader can reload. For other values, start with ``sessions(ttl:)``, ``cacheOnly(ttl:)`` or ``strict``.
+/// Start with the preset for your kind of cache: ``reloadable(ttl:)``, ``cacheOnly(ttl:)`` or ``strict``. Sessions have ``sessions(ttl:)``.
 public struct CacheOptions: Sendable, Hashable {
     /// The time to live of an entry, at most four years. It counts from the write, or from the start of the load. With zero or less,
     /// entries expire immediately. An entry can expire up to 64 ms early, because that is the resolution of the store's clock. Defaults to
@@ -104,6 +104,7 @@ public struct CacheOptions: Sendable, Hashable {
     package var inputNames: [String] = []
     /// Whether ``memoryMax`` also applies on peers that store the cache's values without having registered the cache.
     package var announcesMemoryMax = false
+    var preset = PresetKind()
 
     /// Creates cache options. See the properties for the meaning of each parameter.
     public init(
@@ -215,6 +216,12 @@ public struct CacheOptions: Sendable, Hashable {
             readFrom,
             "reading from several replicas requires readFrom + ackedBy > `copies` (\(copies)); raise `ackedBy`, or use 1"
         )
+        try check(
+            presetKind != .reloadable || quorumSizes == nil,
+            "ackedBy",
+            ackedBy,
+            "readFrom + ackedBy > `copies` (\(copies)) would make this reloadable cache strict; raise `copies`, or start with `.strict`"
+        )
     }
 
     private func validateStorage(_ check: OptionCheck) throws(PeerCacheError) {
@@ -294,6 +301,11 @@ public struct CacheOptions: Sendable, Hashable {
 }
 
 extension CacheOptions: CacheSettings {
+    package var presetKind: CacheKind? {
+        get { preset.kind }
+        set { preset.kind = newValue }
+    }
+
     package var loadsOnOwner: Bool { loadsOn == .owner }
     package var sendsRemovalsToRegions: Bool { acrossRegions != .nothing }
     package var sendsValuesToRegions: Bool { acrossRegions == .values }

@@ -21,7 +21,7 @@ extension PeerStatus.Cache {
         let usage = cache.statistics.usage
         let options = cache.descriptor.options
         let hasLoader = cache.descriptor.hasLoader || totals.loads > 0
-        let looksCacheOnly = cache.descriptor.keysAreSecret || options.ackedBy > 1
+        let holdsSecrets = cache.descriptor.keysAreSecret && !cache.classification.isReloadable
 
         var failure: PeerStatus.LoadFailure?
         if delta.loadErrors > 0, let error = cache.statistics.metrics.loadError.withLock({ $0 }) {
@@ -55,7 +55,7 @@ extension PeerStatus.Cache {
             entries: usage.entries,
             bytes: usage.bytes,
             evictions: delta.evictions,
-            isIrreplaceable: !hasLoader && looksCacheOnly,
+            isIrreplaceable: cache.classification.hasIrreplaceableValues || holdsSecrets,
             keysAreSecret: cache.descriptor.keysAreSecret,
             failure: failure,
             costs: costs,

@@ -226,7 +226,7 @@ extension WireCache {
         } else {
             inputNames = inputs ?? cache.derivedValues.dependencies.ownInputs(of: cache.descriptor)
             hostOptions = (options as? CacheOptions)?.hostOptions(in: cache.entries.store)
-            hostOptions?.requiresTier = cache.descriptor.throwsIfUnreachable && !cache.descriptor.hasLoader
+            hostOptions?.requiresTier = cache.classification.failsClosed
         }
         fields = cache.fields.definitions
         quorumSizes = cache.descriptor.quorumSizes

@@ -5,6 +5,7 @@ extension CacheOptions {
     func hostOptions(in store: ByteStore) -> HostOptions {
         var options = HostOptions(bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
         options.sourceLag = TimeToLive(roundingUp: TimeSpan(sourceLagSetting.explicit ?? .zero))
+        options.presetKind = presetKind
         if announcesMemoryMax, let memoryMax {
             options.memoryMax = UInt64(clamping: memoryMax.bytes)
             options.storeBytes = UInt64(clamping: store.memory.limit)
@@ -14,6 +15,7 @@ extension CacheOptions {
 
     /// Applies announced options on a peer whose store has the given size.
     mutating func adopt(_ announced: HostOptions, storeBytes: Int) {
+        presetKind = announced.presetKind
         if announced.bypassesTier {
             tier = false
         }

@@ -12,7 +12,7 @@ extension CachePeer {
         if descriptor.types.isVersioned {
             engine.store.setVersioned(index)
         }
-        if descriptor.hasLoader {
+        if descriptor.classification.isDeclaredReloadable {
             // Without room for this, the entries are only evicted later.
             try? engine.store.setReloadable(index)
         }
@@ -46,7 +46,7 @@ extension CachePeer {
         guard replaced.descriptor.failure == nil else { return }
         let store = engine.store
         if replaced.index == cache.index {
-            let mayDropValues = cache.descriptor.hasLoader || replaced.sourceLoader.mayDropValues
+            let mayDropValues = cache.classification.isDeclaredReloadable || replaced.classification.mayDropValues
             if mayDropValues, !cache.descriptor.acceptsFingerprint(types: replaced.descriptor.typeFingerprint) {
                 for slot in Slot.all where !store.isEmpty(slot) {
                     store.dropValues(of: [cache.index: .allValues], in: slot, raisesWatermarks: true)

@@ -5,7 +5,7 @@ final class IgnoredSettingsLog: Sendable {
     /// Features with their own caches, such as rate limiters, report conflicts in their own terms.
     private static let internalPrefix = "peercache."
     /// The options that are stored under another name.
-    private static let publicNames = ["inputNames": "dependsOn", "sourceLagSetting": "sourceLag"]
+    private static let publicNames = ["inputNames": "dependsOn", "sourceLagSetting": "sourceLag", "preset": "kind"]
 
     /// Each cache is reported only once, because an application may register it for every request.
     private let throttle = LogThrottle<String>()

@@ -41,6 +41,7 @@ public struct SessionStore: Sendable {
         var options = options
         options.keysAreSecret = true
         options.throwsIfUnreachable = true
+        options.presetKind = .cacheOnly
         cache = ByteCache(peer, name, options: options)
         logins = UserLogins(cache: cache)
     }

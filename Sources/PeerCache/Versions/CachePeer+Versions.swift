@@ -17,7 +17,7 @@ extension CachePeer {
             types.version = existing.version
         }
         let cache = register(name, options: options, types: types, loader: loader)
-        if cache.descriptor.hasLoader, let replacedName = options.replaces {
+        if cache.classification.isDeclaredReloadable, let replacedName = options.replaces {
             hostIfOnlyInTier(replacedName)
         }
         return cache
@@ -33,7 +33,7 @@ extension CachePeer {
         guard options.quorumSizes == nil else { return nil }
         guard engine.caches[name] == nil else { return places.storeName(of: name) }
         // A removal that is still queued for the retired cache must not reach values that exist only in the cache.
-        let mayBeCacheOnly = options.throwsIfUnreachable || options.ackedBy > 1 || types.hostOptions?.requiresTier == true
+        let mayBeCacheOnly = CacheClassification.mayBeCacheOnly(options: options, types: types)
         guard let replacedName = options.replaces, !mayBeCacheOnly else { return nil }
         return places.assignPlace(to: name, replacing: replacedName, kind: kind)
     }

@@ -174,7 +174,7 @@ package struct PeerStatus: Codable, Sendable {
         package var entries: Int
         package var bytes: Int
         package var evictions: UInt64?
-        /// Whether evictions lose data. This is assumed for a cache without a loader if its keys are secret or its `ackedBy` is above 1.
+        /// Whether evictions lose data. This is assumed for a cache that is not reloadable if its keys are secret.
         package var isIrreplaceable: Bool?
         package var keysAreSecret: Bool?
         package var failure: LoadFailure?

@@ -47,9 +47,9 @@ package final class CacheDescriptor: Sendable {
     /// The threads that the backing store needs, or `nil` if the cache has no such store.
     let backingStoreThreads: TaskOwner.Threads?
     package let hasLaggingSource: Bool
-    /// These options are enabled if any registration enables them. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
+    package let classification: CacheClassification
+    /// This is enabled if any registration enables it. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
     private let hasSecretKeys: Atomic<Bool>
-    private let requiresResponse: Atomic<Bool>
 
     init(_ definition: CacheDefinition, cluster: Cluster) {
         name = definition.name
@@ -83,7 +83,7 @@ package final class CacheDescriptor: Sendable {
         backingStoreThreads = definition.backingStore?.threads
         hasLaggingSource = definition.hasLaggingSource
         hasSecretKeys = Atomic(options.keysAreSecret)
-        requiresResponse = Atomic(options.throwsIfUnreachable)
+        classification = CacheClassification(definition)
 
         if let loader = definition.loader {
             let keepsOldValues = options.staleWindow > .zero || options.refreshAt != nil
@@ -96,9 +96,9 @@ package final class CacheDescriptor: Sendable {
         }
     }
 
+    package var kind: CacheKind { classification.kind }
     package var isStrict: Bool { quorumSizes != nil }
     package var keysAreSecret: Bool { hasSecretKeys.load(ordering: .relaxed) }
-    package var throwsIfUnreachable: Bool { requiresResponse.load(ordering: .relaxed) }
 
     /// Enables the two options that session stores need for safety. They are the only options that an untyped registration can change on an
     /// existing cache. This also applies if only other peers have registered that cache.
@@ -107,7 +107,7 @@ package final class CacheDescriptor: Sendable {
             hasSecretKeys.store(true, ordering: .relaxed)
         }
         if throwsIfUnreachable {
-            requiresResponse.store(true, ordering: .relaxed)
+            classification.enableThrowsIfUnreachable()
         }
     }
 
@@ -117,15 +117,6 @@ package final class CacheDescriptor: Sendable {
     }
 
     var hasBackingStore: Bool { backingStoreThreads != nil }
-
-    /// Whether calls fail instead of continuing without the tier, because the cache's values, such as sessions, cannot be loaded again.
-    package var requiresTier: Bool {
-        guard hasBackingStore, !hasLoader else { return false }
-        return throwsIfUnreachable || types.hostOptions?.requiresTier == true
-    }
-
-    /// Whether the options say that the values cannot be loaded again, as for sessions, claims and the leases of singletons.
-    var isDeclaredCacheOnly: Bool { !hasLoader && (throwsIfUnreachable || types.hostOptions?.requiresTier == true) }
 
     /// Whether the loader or the backing store may have a value that no peer has.
     var hasDataSource: Bool { hasLoader || hasBackingStore }
@@ -163,7 +154,7 @@ package final class CacheDescriptor: Sendable {
         if fingerprint == typeFingerprint || fingerprint == 0 || typeFingerprint == 0 {
             return true
         }
-        return isDeclaredCacheOnly && !types.isVersioned
+        return classification.isDeclaredCacheOnly && !types.isVersioned
     }
 
     /// Returns the value's source version, or 0 if the cache is not versioned.

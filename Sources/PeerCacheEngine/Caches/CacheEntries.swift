@@ -8,10 +8,6 @@ package final class CacheEntries: Sendable {
     private let cache: CacheDescriptor
     package let store: ByteStore
 
-    /// Whether this peer has stored a loaded value. The loader may have run on any peer.
-    let hasStoredLoadedValue = Atomic(false)
-    /// Whether this peer has stored a value that a caller wrote, as its owner or as a replica. Handoffs do not tell.
-    let hasStoredWrittenValue = Atomic(false)
     /// This is `nil` unless the cache has source versions.
     let knownVersions: KnownVersions?
 
@@ -159,8 +155,8 @@ package final class CacheEntries: Sendable {
     }
 
     private func noteIfWritten(_ content: ContentView) {
-        if case .value(_, _, .explicit, _) = content, !hasStoredWrittenValue.load(ordering: .relaxed) {
-            hasStoredWrittenValue.store(true, ordering: .relaxed)
+        if case .value(_, _, .explicit, _) = content {
+            cache.classification.noteWrite()
         }
     }
 
@@ -168,8 +164,8 @@ package final class CacheEntries: Sendable {
         let id = cache.id(key.hash)
         let now = clock.tick()
         // A fill is normally a loaded value, so it shows that the cache has a loader. But values from a backing store are fills too.
-        if case .value(_, _, .fill, _) = content, !cache.hasBackingStore, !hasStoredLoadedValue.load(ordering: .relaxed) {
-            hasStoredLoadedValue.store(true, ordering: .relaxed)
+        if case .value(_, _, .fill, _) = content, !cache.hasBackingStore {
+            cache.classification.noteLoad()
         }
         return switch trackingVersion(of: content, for: key) {
         case .value(let value, let ttl, let kind, let tags):
@@ -196,7 +192,7 @@ package final class CacheEntries: Sendable {
             let version = SourceVersion.read(value) ?? 0
             knownVersions.record(version, of: key.hash, at: cluster.time)
             // A value that cannot be loaded again must keep its TTL.
-            guard kind != .fill, cache.hasLoader || hasStoredLoadedValue.load(ordering: .relaxed) else { return content }
+            guard kind != .fill, cache.classification.isReloadable else { return content }
             guard let limit = knownVersions.lifetime(of: version, for: key.hash, at: cluster.time)?.duration else { return content }
             return .value(value, ttl: min(ttl ?? limit, limit), kind, tags: tags)
         }

@@ -211,7 +211,7 @@ package final class CacheRegistry: Sendable {
             if let replaced = state.byName.updateValue(cache, forKey: name) {
                 cache.descriptor.enableOptions(
                     keysAreSecret: replaced.descriptor.keysAreSecret,
-                    throwsIfUnreachable: replaced.descriptor.throwsIfUnreachable
+                    throwsIfUnreachable: replaced.classification.throwsIfUnreachable
                 )
             }
             if let failure = cache.descriptor.failure {

@@ -23,4 +23,5 @@ package protocol CacheSettings: Sendable {
     var auditSchedule: AuditSchedule? { get }
     var keysAreSecret: Bool { get }
     var throwsIfUnreachable: Bool { get }
+    var presetKind: CacheKind? { get }
 }

@@ -1,9 +1,8 @@
 /// Decides how long a read waits for a sick owner (`availability-paths.md, "Reads"`).
 extension PrimaryBackupCache {
-    /// Whether a replica's value, or a miss, is better than waiting for a slow owner. That is not so for values such as sessions.
+    /// Whether this read takes a replica's value, or a miss, instead of waiting for a slow owner.
     func acceptsFallbackReads(_ intent: ReadIntent) -> Bool {
-        guard intent.freshness == .configured else { return false }
-        return cache.hasLoader || (!cache.throwsIfUnreachable && cache.ackedBy == 1)
+        intent.freshness == .configured && cache.classification.acceptsFallbackReads
     }
 
     /// Returns how long a read waits for a sick peer.

@@ -72,8 +72,7 @@ package final class PrimaryBackupCache: Consistency {
         }
     }
 
-    /// Whether a read throws instead of returning a miss when no replica responds.
-    private var requiresResponse: Bool { cache.throwsIfUnreachable && !cache.hasLoader }
+    private var requiresResponse: Bool { cache.classification.requiresResponse }
 
     /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered(_ key: HashedKey, after refusal: Refusal?) throws {

@@ -95,12 +95,12 @@ final class InvalidationLog: Sendable {
     ///   - isYounger: Whether the other group's values win. Invalidations of any age then count, and a discarded one clears its cache.
     func repeatInvalidations(since separation: ClockReading, isYounger: Bool) {
         // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
-        let reloadable = caches.all.filter { $0.sourceLoader.isReloadable && !$0.descriptor.isStrict }
+        let reloadable = caches.all.filter { $0.descriptor.kind == .reloadable }
         repeatInvalidations(in: reloadable, since: separation, isYounger: isYounger)
     }
 
     private var droppableCaches: [UntypedCache] {
-        caches.all.filter { $0.sourceLoader.mayDropValues && !$0.descriptor.isStrict && !$0.descriptor.isDeclaredCacheOnly }
+        caches.all.filter { $0.descriptor.kind == .reloadable && $0.classification.mayDropValues }
     }
 
     private func repeatInvalidations(in affected: [UntypedCache], since separation: ClockReading, isYounger: Bool) {

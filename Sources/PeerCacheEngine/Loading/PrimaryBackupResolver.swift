@@ -66,8 +66,8 @@ final class PrimaryBackupResolver: MissResolver {
         let tierResult = await readThrough(key, lease, callerCanLoad: canLoad)
         if case .found(let found) = tierResult {
             // The cache is reloadable even if the tier has answered every `getOrLoad` so far.
-            if !cache.isDeclaredCacheOnly, sourceLoader.canLoad(lease.stamp) {
-                entries.hasStoredLoadedValue.store(true, ordering: .relaxed)
+            if sourceLoader.canLoad(lease.stamp) {
+                cache.classification.noteLoad()
             }
             return .value(found)
         }
@@ -168,12 +168,12 @@ final class PrimaryBackupResolver: MissResolver {
         guard let backingStore, lease.replaced == .zero else { return .skipped }
         // The tier's value may be older than a peer in doubt allows. Other caches still read it, because it may be the only copy
         // of a written value, which a load would replace.
-        if cluster.isInDoubt, sourceLoader.mayDropValues {
+        if cluster.isInDoubt, cache.classification.mayDropValues {
             return .skipped
         }
-        let unanswered: TierResult = cache.requiresTier ? .unavailable : .skipped
+        let unanswered: TierResult = cache.classification.requiresTier ? .unavailable : .skipped
         guard replicator.isServing(key.hash) else { return unanswered }
-        let canReload = callerCanLoad || sourceLoader.mayDropValues
+        let canReload = callerCanLoad || cache.classification.mayDropValues
         switch await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp, canReload: canReload) {
         case .found(var found, let ttl):
             // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.

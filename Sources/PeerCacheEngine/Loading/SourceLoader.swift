@@ -13,7 +13,6 @@ package final class SourceLoader: Sendable {
     private let reloadableValues: ReloadableValues
     let provisionalLoads: ProvisionalLoads
     let recentFailures = RecentFailures()
-    private let isDeclaredReloadable = Atomic(false)
 
     private let oversizedValueLog = LogThrottle<SingleTopic>()
     let tooManyTagsLog = LogThrottle<SingleTopic>()
@@ -29,38 +28,6 @@ package final class SourceLoader: Sendable {
         inputs = local.inputs
         reloadableValues = services.replicator.reloadableValues
         provisionalLoads = ProvisionalLoads(cache: local.descriptor, entries: local.entries, inputs: local.inputs)
-    }
-
-    /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
-    package var isReloadable: Bool {
-        if cache.hasLoader || cache.isVersion {
-            return true
-        }
-        return entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
-    }
-
-    /// The entries that this peer drops if it may have missed invalidations, or `nil` if it keeps them all.
-    var dropScope: ByteStore.DropScope? {
-        guard cache.failure == nil else { return nil }
-        if cache.hasLoader || cache.isVersion || isDeclaredReloadable.load(ordering: .relaxed) {
-            return .allValues
-        }
-        return cache.isDeclaredCacheOnly ? nil : .loadedValues
-    }
-
-    /// Whether every value can be loaded again, including those on other peers and in the tier. A cache without a loader qualifies only
-    /// if neither its options nor a write suggest that it has others.
-    package var mayDropValues: Bool {
-        guard let scope = dropScope else { return false }
-        if scope == .allValues {
-            return true
-        }
-        guard cache.ackedBy == 1 else { return false }
-        return isReloadable && !entries.hasStoredWrittenValue.load(ordering: .relaxed)
-    }
-
-    package func declareReloadable() {
-        isDeclaredReloadable.store(true, ordering: .relaxed)
     }
 
     /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
@@ -105,7 +72,7 @@ package final class SourceLoader: Sendable {
 
     /// Returns the longest TTL of a result whose invalidation this peer may miss. Unlike a drop, it also applies in the tier.
     private func ttlInDoubt(ofLoadFrom generation: UInt64) -> Duration? {
-        guard !cache.isDeclaredCacheOnly else { return nil }
+        guard cache.classification.dropScope != nil else { return nil }
         if reloadableValues.wereDropped(since: generation) {
             return Duration.zero
         }
@@ -281,7 +248,7 @@ package final class SourceLoader: Sendable {
     /// Tells the store that the cache's values can be loaded again. If the store has no room to record that, the next tick tries again.
     func tick() {
         recentFailures.removeExpired()
-        if cache.failure == nil, isReloadable {
+        if cache.failure == nil, cache.classification.isReloadable {
             try? store.setReloadable(cache.index)
         }
     }

@@ -60,7 +60,7 @@ extension KeyOwner {
 
     /// The last step before a write is acknowledged. Callers check for a tier first, so that other caches do not allocate the closure.
     func waitForTier(_ tier: any BackingStore, toWrite key: HashedKey, _ stored: Stored, then next: @escaping @Sendable (Stored) -> Void) {
-        let isRequired = cache.requiresTier
+        let isRequired = cache.classification.requiresTier
         tier.whenWritten(OwnedKey(key, of: cache)) { isWritten in
             let needsValue = isRequired && stored.status == .ok && !stored.isRemoval
             let isDropped = needsValue && tier.mayHaveDroppedValue(hash: key.hash, writtenAt: stored.stamp)

@@ -76,7 +76,7 @@ package final class KeyOwner: Sendable {
         if let reason = replicator.refusalReason(for: key.hash) {
             return reason
         }
-        return cache.requiresTier ? .tierUnavailable : nil
+        return cache.classification.requiresTier ? .tierUnavailable : nil
     }
 
     package func storedValue(_ key: HashedKey) -> FoundValue? {

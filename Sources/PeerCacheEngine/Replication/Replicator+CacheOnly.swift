@@ -2,15 +2,12 @@
 extension Replicator {
     /// The primary-backup caches that have neither a data source nor a backing store.
     var cacheOnlyCaches: [UntypedCache] {
-        caches.all.filter { cache in
-            guard cache.descriptor.failure == nil, !cache.descriptor.isStrict else { return false }
-            return !cache.sourceLoader.isReloadable && !cache.descriptor.hasBackingStore
-        }
+        caches.all.filter { $0.descriptor.kind == .cacheOnly && !$0.descriptor.hasBackingStore }
     }
 
     /// The primary-backup caches whose values can be read again from a data source or a backing store.
     var reloadableCaches: [UntypedCache] {
-        caches.all.filter { !$0.descriptor.isStrict && ($0.sourceLoader.isReloadable || $0.descriptor.hasBackingStore) }
+        caches.all.filter { $0.descriptor.kind == .reloadable || $0.descriptor.hasBackingStore }
     }
 
     package var hasCacheOnlyValues: Bool {

@@ -75,7 +75,7 @@ extension Replicator {
                 copies: cache.descriptor.options.copies,
                 ackedBy: caches.lowestAckedBy(of: cache),
                 quorumSizes: cache.descriptor.quorumSizes,
-                isReloadable: cache.sourceLoader.isReloadable,
+                isReloadable: cache.classification.isReloadable,
                 secret: cache.descriptor.secret
             )
         }
@@ -96,7 +96,7 @@ extension Replicator {
 
     /// Returns the primary-backup caches whose values another peer stores in other types, unless those values cannot be loaded again.
     func cachesWithOtherTypes(at other: PeerID) -> [UntypedCache] {
-        let reloadable = caches.all.filter { !$0.descriptor.isStrict && $0.sourceLoader.mayDropValues }
+        let reloadable = caches.all.filter { $0.descriptor.kind == .reloadable && $0.classification.mayDropValues }
         return reloadable.filter { caches.announcements.hasOtherTypes(other, than: $0.descriptor) }
     }
 

@@ -82,9 +82,7 @@ package final class CacheRetirement: Plugin {
     }
 
     private func mayDiscard(_ cache: UntypedCache) -> Bool {
-        guard !isInUse(cache), !cache.descriptor.isDeclaredCacheOnly else { return false }
-        // An older peer does not announce that a cache holds sessions, but its `ackedBy` suggests it.
-        return cache.descriptor.ackedBy == 1 || cache.descriptor.isStrict || cache.sourceLoader.isReloadable
+        !isInUse(cache) && !cache.classification.hasIrreplaceableValues
     }
 
     private func isInUse(_ cache: UntypedCache) -> Bool {

@@ -78,6 +78,8 @@ package struct HostOptions: Hashable, Sendable {
     package var sourceLag = TimeToLive.zero
     /// Whether calls fail if the receiver has a tier and cannot reach it.
     package var requiresTier = false
+    /// The kind that a preset has declared, which is `.reloadable` or `.cacheOnly`.
+    package var presetKind: CacheKind?
 
     package init(bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
         self.bypassesTier = bypassesTier

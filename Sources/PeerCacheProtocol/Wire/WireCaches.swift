@@ -39,6 +39,7 @@ package enum WireCaches {
             message.bypasses_tier = options.bypassesTier || sharesTier ? 1 : 0
             message.shares_tier = sharesTier ? 1 : 0
             message.requires_tier = options.requiresTier ? 1 : 0
+            message.preset_kind = options.presetKind?.rawValue ?? 0
             message.stays_in_region = options.staysInRegion ? 1 : 0
         }
         return message
@@ -80,6 +81,9 @@ package enum WireCaches {
             )
             cache.hostOptions?.sourceLag = TimeToLive(milliseconds: message.source_lag_ms)
             cache.hostOptions?.requiresTier = message.requires_tier != 0
+            // Only the quorum sizes make a cache strict.
+            let presetKind = CacheKind(rawValue: message.preset_kind)
+            cache.hostOptions?.presetKind = presetKind == .strict ? nil : presetKind
         }
         return cache
     }

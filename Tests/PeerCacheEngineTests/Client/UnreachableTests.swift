@@ -84,7 +84,7 @@ import PeerCacheTestTraits
             let options = CacheOptions(throwsIfUnreachable: true)
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
             try await eventually("the cache is announced") { cluster.peers[0].engine.caches["sessions"] != nil }
-            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.descriptor.throwsIfUnreachable)
+            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.classification.throwsIfUnreachable)
         }
     }
 

@@ -39,6 +39,6 @@ import PeerCacheTestTraits
         _ = peer.register("sessions", options: .init(keysAreSecret: true, throwsIfUnreachable: true), types: .untyped, loader: nil)
         let cache = peer.cache("sessions", key: String.self, value: String.self)
         #expect(cache.untyped.descriptor.keysAreSecret)
-        #expect(cache.untyped.descriptor.throwsIfUnreachable)
+        #expect(cache.untyped.classification.throwsIfUnreachable)
     }
 }

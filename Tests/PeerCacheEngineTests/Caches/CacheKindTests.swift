@@ -1,0 +1,98 @@
+import PeerCacheCore
+import PeerCacheTestTraits
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests that a declared kind of cache wins over what the peers observe.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct CacheKindTests {
+    private static let padding = String(repeating: "x", count: 4_000)
+
+    /// Peer 1 only hosts the caches.
+    @Test(arguments: [false, true]) func cacheOnlyValuesStayProtectedAfterALoad(hasLoader: Bool) async throws {
+        try await withTestCluster(2, configure: { $0.memory = .megabytes(16) }) { cluster in
+            let peer = cluster.peers[0]
+            var loader: (@Sendable (Int) async throws -> String?)?
+            if hasLoader {
+                loader = { _ in nil }
+            }
+            let carts = peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly(), loader: loader)
+            var rowOptions = CacheOptions.reloadable(ttl: .hours(1))
+            rowOptions.nearFor = .zero
+            let rows = peer.cache("rows", key: Int.self, value: String.self, options: rowOptions) { _ in Self.padding }
+            try await cluster.settle()
+            for key in 0..<100 {
+                try await carts.set(key, Self.padding)
+            }
+            for key in 100..<110 {
+                _ = try await carts.getOrLoad(key) { "loaded" }
+            }
+            try await ClusterClock.sleep(for: .seconds(1))
+
+            // Written values are always admitted, so they would displace the carts.
+            for batch in 0..<100 {
+                let keys = (batch * 100)..<(batch * 100 + 100)
+                try await rows.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, Self.padding) }))
+                _ = try await rows.getMany(keys)
+            }
+            for peer in cluster.peers {
+                #expect(peer.engine.caches["rows"]?.statistics.evictions ?? 0 > 0)
+                #expect(peer.engine.caches["carts"]?.statistics.evictions == 0)
+                #expect(peer.engine.replicator.cacheOnlyCaches.map(\.name) == ["carts"])
+            }
+        }
+    }
+
+    /// Peer 1 only hosts the caches.
+    @Test func onlyAnUndeclaredCacheChangesItsKindWithItsFirstLoad() async throws {
+        try await withTestCluster(2, configure: { $0.minimumPeers = 2 }) { cluster in
+            let declarations: [(name: String, options: CacheOptions)] = [
+                ("reloadable", .reloadable(ttl: .hours(1))), ("cacheOnly", .cacheOnly()), ("undeclared", CacheOptions()),
+            ]
+            let caches = declarations.map { cluster.peers[0].cache($0.name, key: Int.self, value: String.self, options: $0.options) }
+            let strict = cluster.peers[0].cache("strict", key: Int.self, value: String.self, options: .strict)
+            func kinds(on peer: CachePeer) -> [CacheKind?] {
+                declarations.map { peer.engine.caches[$0.name]?.descriptor.kind }
+            }
+            try await eventually("the caches are hosted") { !kinds(on: cluster.peers[1]).contains(nil) }
+            #expect(cluster.peers.map(kinds) == Array(repeating: [.reloadable, .cacheOnly, .cacheOnly], count: 2))
+            #expect(strict.untyped.descriptor.kind == .strict)
+
+            for cache in caches {
+                _ = try await cache.getOrLoad(1) { "loaded" }
+            }
+            try await ClusterClock.sleep(for: .seconds(1))
+            #expect(cluster.peers.map(kinds) == Array(repeating: [.reloadable, .cacheOnly, .reloadable], count: 2))
+        }
+    }
+
+    @Test func peerInDoubtDropsWrittenValuesOnlyIfTheyAreDeclaredReloadable() async throws {
+        try await withTestCluster(1) { cluster in
+            let peer = cluster.peers[0]
+            let reloadable = peer.cache("reloadable", key: Int.self, value: String.self, options: .reloadable(ttl: .hours(1)))
+            let undeclared = peer.cache("undeclared", key: Int.self, value: String.self)
+            let counters = peer.cache("counters", key: Int.self, value: String.self, options: .cacheOnly()) { _ in nil }
+            for cache in [reloadable, undeclared, counters] {
+                try await cache.set(1, "written")
+            }
+            _ = try await counters.getOrLoad(2) { "loaded" }
+
+            peer.engine.replicator.reloadableValues.evict()
+            try await reloadable.expect(1, nil)
+            try await undeclared.expect(1, "written")
+            try await counters.expect(1, "written")
+            try await counters.expect(2, nil)
+        }
+    }
+
+    @Test func reloadableCacheCannotBecomeStrictByItsNumbers() async throws {
+        var options = CacheOptions.reloadable(ttl: .hours(1))
+        options.ackedBy = 2
+        let error = try await expectError(.invalidConfiguration) { try options.validate(cache: "rows") }
+        #expect(error?.message.contains("raise `copies`, or start with `.strict`") == true)
+    }
+}
