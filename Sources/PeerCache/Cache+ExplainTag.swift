@@ -6,7 +6,7 @@ extension Cache {
     /// Use it if invalidating a tag has no effect. The comparison is exact, like that of `invalidate(tagged:)`.
     /// - Throws: The errors of ``explain(_:)``, and those of a read if no replica responds.
     public func explain(_ key: Key, tag: String) async throws -> KeyExplanation {
-        var explanation = try await explain(key)
+        var explanation = try await explanation(of: key, tag: tag)
         guard explanation.isHeld else { return explanation }
         do {
             let found = try await untyped.consistency.readCached(untyped.descriptor.key(key.keyBytes))

@@ -203,10 +203,16 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///
     /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown` or `CancellationError`.
     public func explain(_ key: Key) async throws -> KeyExplanation {
+        try await explanation(of: key, tag: nil)
+    }
+
+    func explanation(of key: Key, tag: String?) async throws -> KeyExplanation {
         do {
             let bytes = key.keyBytes
             let deadline = try await untyped.preconditions.prepare(bytes)
-            return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: untyped.descriptor.key(bytes), in: untyped) }
+            return try await Deadline.limit(to: deadline) {
+                try await KeyExplanation(of: untyped.descriptor.key(bytes), in: untyped, tag: tag)
+            }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

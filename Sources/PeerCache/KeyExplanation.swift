@@ -16,6 +16,8 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var answeredBy: String?
     /// Whether the responding peer has a value for the key.
     public var isHeld: Bool
+    /// Whether the loader's nil is cached (``CacheOptions/absentFor``). The stamp, the age, the time left and ``hasTag`` then describe it.
+    public var hasCachedNil: Bool { !isHeld && stamp != nil }
     /// The value's stamp, which orders writes. It consists of the milliseconds since 1970, a counter and a tag for the writing peer.
     public var stamp: String?
     /// The milliseconds since the value was written or its load began.
@@ -34,13 +36,16 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     ///
     /// A peer remembers about as many drops as two fifths of its entries. The records do not move when a key gets a new owner.
     public var dropReason: String?
-    /// Whether the value has the tag that was passed to ``Cache/explain(_:tag:)``. It is nil without a tag, or without a fresh value.
+    /// Whether the value has the tag that was passed to ``Cache/explain(_:tag:)``. It is nil without a tag, or without a fresh entry.
     public var hasTag: Bool?
 
     /// A one-line summary.
     public var description: String {
         var parts = ["slot \(slot)", ownerDescription, "replicas [\(replicas.joined(separator: ", "))]"]
-        if isHeld {
+        if hasCachedNil {
+            parts.append("nil is cached")
+        }
+        if isHeld || hasCachedNil {
             parts.append("stamp \(stamp ?? "?"), age \(ageMilliseconds ?? 0) ms")
         } else {
             parts.append("not cached")
@@ -85,7 +90,8 @@ extension KeyExplanation {
     }
 
     /// Queries the key's replicas in order, starting with its owner, until one responds.
-    init(of key: HashedKey, in cache: UntypedCache) async throws {
+    /// - Parameter tag: The tag to look for on a cached nil.
+    init(of key: HashedKey, in cache: UntypedCache, tag: String? = nil) async throws {
         let cluster = cache.cluster
         let routing = cluster.routing
         let deadline = cluster.makeDeadline()
@@ -121,10 +127,10 @@ extension KeyExplanation {
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true
-                self.stamp = Self.describe(stamp)
-                ageMilliseconds = (cluster.time - stamp.time).milliseconds
-                ttlLeftMilliseconds = ttl.map { Int64(clamping: $0.milliseconds) }
-                lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)
+                describeEntry(stamp, ttl: ttl, in: cluster)
+            case .inspected(.absent(let stamp, let ttl, let tags)):
+                describeEntry(stamp, ttl: ttl, in: cluster)
+                hasTag = tag.map { tags.tags.contains(cache.descriptor.tagNames.hash($0)) }
             case .inspected(.missing(let miss?, let age, let removal, let cause)):
                 dropReason = cause?.name
                 let peer: PeerID? =
@@ -146,6 +152,13 @@ extension KeyExplanation {
             }
             answeredBy = replica.description
         }
+    }
+
+    private mutating func describeEntry(_ stamp: Stamp, ttl: TimeToLive?, in cluster: Cluster) {
+        self.stamp = Self.describe(stamp)
+        ageMilliseconds = (cluster.time - stamp.time).milliseconds
+        ttlLeftMilliseconds = ttl.map { Int64(clamping: $0.milliseconds) }
+        lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: cluster.routing.view?.peer(of: stamp)?.description)
     }
 }
 

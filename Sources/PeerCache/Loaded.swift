@@ -15,6 +15,7 @@ public struct Loaded<Value: Sendable>: Sendable {
     ///     ``CacheOptions/absentFor`` instead.
     ///   - tags: Up to 192 names by which the value can be invalidated. A value with more tags is returned but not stored, and a warning is
     ///     logged. If `tags` is nil, the old tags are kept only if the new value encodes to the same bytes as the old value.
+    ///     A cached nil keeps its tags too.
     ///   - isStored: If false, only the reads that are waiting for this load get the result, and the cache keeps the old value.
     public init(_ value: Value?, ttl: Duration? = nil, tags: [String]? = nil, isStored: Bool = true) {
         self.value = value

@@ -13,7 +13,7 @@ struct WriteRequest {
     var id: KeyID
     var key: UnsafeRawBufferPointer
     var content: Content
-    /// The value's tags, encoded as in ``ValueTags/bytes``.
+    /// The tags of the value or the absence, encoded as in ``ValueTags/bytes``.
     var tags = UnsafeRawBufferPointer(start: nil, count: 0)
     var now: Tick
     /// How long the value is kept after its TTL so that it can be served stale.
@@ -34,11 +34,10 @@ struct WriteRequest {
 
     /// The entry's length field. It holds the length of the content and a four-bit code for the number of tags.
     var length: UInt32 {
-        if case .absence = content {
-            return EntryRef.absence
-        }
         let tagCode = ValueTags.code(forLength: tags.count / ValueTags.tagBytes)
-        return UInt32(truncatingIfNeeded: contentBytes) | (tagCode &<< EntryRef.tagCodeShift)
+        let length = UInt32(truncatingIfNeeded: contentBytes) | (tagCode &<< EntryRef.tagCodeShift)
+        guard case .absence = content else { return length }
+        return length | EntryRef.absence
     }
 
     var isTombstone: Bool {

@@ -438,7 +438,7 @@ const ProtobufCMessageDescriptor peercache__hello__descriptor =
   (ProtobufCMessageInit) peercache__hello__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] =
+static const ProtobufCFieldDescriptor peercache__request__field_descriptors[21] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -668,6 +668,30 @@ static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] 
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    61,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Request, absence_ttl_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    62,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Request, absence_tags),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__request__number_ranges[5 + 1] =
 {
@@ -676,14 +700,14 @@ static const ProtobufCIntRange peercache__request__number_ranges[5 + 1] =
   { 18, 15 },
   { 21, 17 },
   { 60, 18 },
-  { 0, 19 }
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor peercache__request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Request),
-  19,
+  21,
   peercache__request__field_descriptors,
   NULL, /* CODE_SIZE */
   5,  peercache__request__number_ranges,
@@ -2009,7 +2033,7 @@ const ProtobufCMessageDescriptor peercache__bucket__descriptor =
   (ProtobufCMessageInit) peercache__bucket__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[11] =
+static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[13] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2143,20 +2167,44 @@ static const ProtobufCFieldDescriptor peercache__entry__field_descriptors[11] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    71,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Entry, absence_ttl_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    72,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Entry, absence_tags),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__entry__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 7 },
   { 70, 10 },
-  { 0, 11 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor peercache__entry__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Entry),
-  11,
+  13,
   peercache__entry__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__entry__number_ranges,

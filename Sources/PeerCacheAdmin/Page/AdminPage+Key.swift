@@ -32,19 +32,18 @@ extension AdminPage {
 
     private func explanation(of report: KeyReport, for input: KeyLookupForm) -> HTML {
         var fields = FieldList()
-        let presence: HTML = report.isStored ? "cached" : "not cached"
-        fields.add("Value", presence + responderNote(for: report))
+        fields.add("Value", report.presence + responderNote(for: report))
         fields.add("Owner", report.owner.map(link(toPeer:)) ?? "none, because no peer owns any slots")
 
         let otherReplicas = report.replicas.dropFirst().map(link(toPeer:))
         fields.add("Other replicas", otherReplicas.isEmpty ? "none" : .joined(otherReplicas, separator: ", "))
         if let event = report.lastEvent {
-            fields.add(report.isStored ? "Written" : "Miss reason", description(of: event))
+            fields.add(report.hasEntry ? "Written" : "Miss reason", description(of: event))
         }
         if let reason = report.dropReason {
             fields.add("Drop reason", "<code>\(reason)</code>")
         }
-        if report.isStored {
+        if report.hasEntry {
             fields.add("Expires", text: report.expiryText)
             fields.add("Stamp", "<code>\(report.stamp ?? "")</code>")
         }
@@ -94,6 +93,16 @@ extension AdminPage {
 }
 
 extension KeyReport {
+    /// Whether a value or a nil is cached.
+    fileprivate var hasEntry: Bool { isStored || stamp != nil }
+
+    fileprivate var presence: HTML {
+        if isStored {
+            return "cached"
+        }
+        return hasEntry ? "nil is cached, because the loader found no value" : "not cached"
+    }
+
     fileprivate var expiryText: String {
         guard let ttlLeft else { return "never" }
         return "in \(NumberFormat.span(ttlLeft))"

@@ -172,8 +172,8 @@ package final class CacheEntries: Sendable {
             store.apply(id, key.bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: kind, now: now)
         case .tombstone(let version):
             store.applyTombstone(id, key.bytes.bytes, version: version, stamp: stamp, keepUntil: cluster.tombstoneExpiry(), now: now)
-        case .absence(let ttl):
-            store.applyAbsence(id, key.bytes.bytes, stamp: stamp, ttl: ttl, now: now)
+        case .absence(let ttl, let tags):
+            store.applyAbsence(id, key.bytes.bytes, tags: tags, stamp: stamp, ttl: ttl, now: now)
         }
     }
 
@@ -230,10 +230,10 @@ package final class CacheEntries: Sendable {
 
     /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
     /// - Parameter ttl: How long to cache the absence, or `nil` to use the cache's `absentFor`.
-    func absence(of key: HashedKey, ttl: Duration?) -> Content? {
+    func absence(of key: HashedKey, ttl: Duration?, tags: ValueTags) -> Content? {
         let ttl = ttl ?? cache.options.absentFor
         if ttl > .zero {
-            return .absence(ttl: ttl)
+            return .absence(ttl: ttl, tags: tags)
         }
         // Write a tombstone only if a value is stored. Tombstones for all unknown keys would evict the tombstones of real removals.
         guard let info = key.withView(storedInfo), !info.isTombstone else { return nil }
@@ -258,6 +258,13 @@ package final class CacheEntries: Sendable {
     func cachedAbsenceTTL(_ key: HashedKey) -> TimeToLive? {
         guard let info = key.withView(storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
         return cluster.timeLeft(until: info.expiry)
+    }
+
+    /// Drops the key's cached absence if it is older than an invalidation that a reader knows of. The reader could not reject that
+    /// absence itself, because a miss has neither a stamp nor tags.
+    func dropAbsence(of key: HashedKey, below invalidation: Stamp) {
+        guard invalidation > .zero, let info = key.withView(storedInfo), info.isAbsence, info.stamp < invalidation else { return }
+        _ = key.withView { store.drop(cache.id(key.hash), $0.bytes.bytes, below: info.stamp.successor) }
     }
 
     /// Returns how and when the key's previous entry left the local store. This locks the store for a single lookup.

@@ -10,8 +10,8 @@ extension Content {
             }
         case .tombstone(let version):
             try body(.tombstone(version: version))
-        case .absence(let ttl):
-            try body(.absence(ttl: ttl))
+        case .absence(let ttl, let tags):
+            try tags.bytes.withUnsafeBytes { try body(.absence(ttl: ttl, tags: $0)) }
         }
     }
 }

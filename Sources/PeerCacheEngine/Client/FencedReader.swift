@@ -72,7 +72,7 @@ package final class FencedReader: Sendable {
         let fence = fences.invalidationFence(for: key)
         var shared: ReadOutcome?
         do {
-            shared = try await consistency.read(key, intent: intent)
+            shared = try await consistency.read(key, intent: intent.knowing(fences.absenceFence(fence)))
             if case .found(let found?) = shared {
                 if found.stamp == intent.undecodable {
                     shared = try await readReplacement(of: found, key, intent: intent)

@@ -216,6 +216,6 @@ package final class LeaseHolder: Sendable {
         }
         let absenceTTL = result.ttl ?? cache.options.absentFor
         // After a tombstone, the owner applies its own `absentFor`.
-        return result.ttl != nil || absenceTTL > .zero ? .absence(ttl: absenceTTL) : .tombstone()
+        return result.ttl != nil || absenceTTL > .zero ? .absence(ttl: absenceTTL, tags: result.tags) : .tombstone()
     }
 }

@@ -125,7 +125,7 @@ package final class PrimaryBackupCache: Consistency {
         refusal: inout Refusal?
     ) async throws -> KeyRouter.Attempt<ReadOutcome?> {
         let loader = intent.requestedLoader(in: cache)
-        let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
+        let message = cache.message(.get(loadedBy: loader, known: intent.known, usesNear: cache.usesNear), key: key.bytes)
         let canLoad = intent.canLoad(in: cache)
         let policy = readPolicy(intent, canLoad: canLoad, deadline)
         var response: Response

@@ -30,8 +30,8 @@ package struct ReadIntent: Hashable, Sendable {
     package let freshness: Freshness
     /// The stamp of a value that the caller could not decode. If the key still has that value, ``FencedReader`` has it replaced.
     let undecodable: Stamp?
-    /// The latest stamp that the caller knows for the key. In a strict cache, a quorum has reported it. The ``KeyLoader``
-    /// does not share a load that began before it.
+    /// The latest stamp that the caller knows for the key. It belongs to the caller's own invalidation, or a strict cache's quorum has
+    /// reported it. The ``KeyLoader`` uses no load and no cached absence from before it.
     package private(set) var known = Stamp.zero
 
     package init(loadedBy: Loader, freshness: Freshness = .configured, undecodable: Stamp? = nil) {
@@ -84,7 +84,7 @@ package struct ReadIntent: Hashable, Sendable {
     /// Returns the same read by a caller that has seen `stamp`.
     package func knowing(_ stamp: Stamp) -> ReadIntent {
         var copy = self
-        copy.known = stamp
+        copy.known = max(known, stamp)
         return copy
     }
 

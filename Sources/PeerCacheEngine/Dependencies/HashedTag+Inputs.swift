@@ -23,7 +23,7 @@ extension HashedTag {
         HashedTag(rawValue: cache.hash([]) ^ cacheTagMask)
     }
 
-    /// The tag of values that were derived from a missing key of `cache`. An absence has no tags, so any tag removal may concern it.
+    /// The tag of values that were derived from a missing key of `cache`. A miss reveals no tags, so any tag removal may concern it.
     static func absence(_ cache: CacheDescriptor) -> HashedTag {
         HashedTag(rawValue: input(cache).rawValue ^ 1)
     }

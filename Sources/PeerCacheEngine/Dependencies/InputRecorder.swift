@@ -219,15 +219,20 @@ package final class InputRecorder: Sendable {
             inputs.ttl = .zero
         }
         if inputs.tags.isEmpty {
-            guard expectsReads, result.value != nil, result.isStored else { return }
+            guard expectsReads, result.isStored else { return }
             // The loader may have read its inputs in a task that has not inherited this recorder.
+            guard result.value != nil else {
+                // There is no warning, because loaders often find that a row is missing before they read any input.
+                result.tags = ValueTags(result.tags.tags + [.anyInput])
+                return
+            }
             tracker.warnOnce(.noRecordedInputs)
             inputs.tags = [.anyInput]
         }
         if inputs.hasOverflowed, tracker.cache.loader?.batcher != nil {
             tracker.warnOnce(.tooManyBatchInputs)
         }
-        // An absence cannot carry tags, so it is not cached.
+        // A reader receives no tags with an absence, so it could not pass these inputs on. The absence is therefore not cached.
         guard result.value != nil else {
             result.ttl = .zero
             return

@@ -38,6 +38,13 @@ package final class InvalidationFences: Sendable {
             || store.tagLog.isRemoved(found.tags, in: cache.index, clock: found.stamp.clock)
     }
 
+    /// Returns the stamp below which a cached absence may have been invalidated before the read began. The key's owner checks it.
+    func absenceFence(_ fence: InvalidationFence) -> Stamp {
+        guard fence.hasPendingTags else { return fence.keyStamp }
+        let latestTagRemoval = Stamp(clock: store.tagLog.latestClock(in: cache.index), origin: .max)
+        return max(fence.keyStamp, latestTagRemoval)
+    }
+
     /// Whether a pending invalidation forbids keeping a value in the near cache.
     package func hasPendingInvalidation(of key: HashedKey, tags: ValueTags) -> Bool {
         if pendingRemovals.isIdle {
@@ -78,7 +85,7 @@ package final class InvalidationFences: Sendable {
         let latestRemoval = log.latestClock(in: cache.index)
         guard latestRemoval > .zero else { return miss }
         miss.retryIfStale = { [index = cache.index, inputs] stamp, tags in
-            let tags = tags ?? Self.tagsOfAbsence(in: inputs.dependencyNode)
+            let tags = tags ?? .unknown
             if stamp < arrival, inputs.mayOverlapCycleRemoval(tags, loadedAt: stamp) {
                 return makeMiss(arrival)
             }
@@ -86,11 +93,6 @@ package final class InvalidationFences: Sendable {
             return makeMiss(Stamp(clock: latestRemoval, origin: .max))
         }
         return miss
-    }
-
-    /// An absence has no tags. If it was derived from other caches, any removal may have affected it.
-    private static func tagsOfAbsence(in node: DependencyGraph.Node) -> ValueTags {
-        node.hasInputs ? ValueTags([.wildcard]) : .empty
     }
 }
 

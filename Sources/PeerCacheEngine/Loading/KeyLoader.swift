@@ -40,6 +40,7 @@ package final class KeyLoader: Sendable {
     package func joinLoad(_ key: HashedKey, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         let known = intent.known
         statistics.sampleForAudit(key.hash)
+        entries.dropAbsence(of: key, below: known)
         var miss = fences.missCheckingTags { tagFence in self.miss(key, known: max(known, tagFence)) }
         miss.runner = intent.runner
         guard cache.keepsOldResults(for: miss.runner) else {

@@ -73,10 +73,11 @@ extension LoadLease.Outcome {
             self = .failed(RemoteLoaderError(description: String(decoding: message.body, as: UTF8.self)))
         case (_, .value(let bytes, let ttl, _, let tags)):
             self = .loaded(.init(value: (bytes, nil), ttl: ttl, isStored: outcome == .loaded, tags: tags))
-        case (_, .absence(let ttl)):
-            self = .loaded(.init(ttl: ttl, isStored: outcome == .loaded))
+        case (_, .absence(let ttl, let tags)):
+            self = .loaded(.init(ttl: ttl, isStored: outcome == .loaded, tags: tags))
+        // The holder caches no absences, so it has sent no tags. This peer's `absentFor` may differ during a deploy.
         case (_, .tombstone):
-            self = .loaded(.init(isStored: outcome == .loaded))
+            self = .loaded(.init(isStored: outcome == .loaded, tags: .unknown))
         }
     }
 

@@ -116,7 +116,7 @@ package final class SourceLoader: Sendable {
     ) async -> LoadResult {
         guard let value = result.value else {
             let absenceTTL = Self.shorter(result.ttl ?? cache.options.absentFor, ttlMax)
-            if checksResult, result.isStored, let absence = entries.absence(of: key, ttl: absenceTTL) {
+            if checksResult, result.isStored, let absence = entries.absence(of: key, ttl: absenceTTL, tags: result.tags) {
                 _ = await fill(absence)
             }
             let remaining = entries.cachedAbsenceTTL(key) ?? cluster.timeLeft(of: Self.shorter(result.ttl, ttlMax), since: stamp)

@@ -136,6 +136,10 @@ package final class CacheStatistics: Sendable {
         if let info, !info.isTombstone {
             return .stored(info.stamp, ttl: entries.timeLeft(info))
         }
+        if let info, info.isAbsence {
+            let tags = key.withView { entries.store.tags(cache.id(key.hash), $0.bytes.bytes) }
+            return .absent(info.stamp, ttl: cluster.timeLeft(until: info.expiry), tags: tags)
+        }
         let now = cluster.time
         let record = entries.removalRecord(key)
         let removedAgo = record.map { age(of: $0, now: now) }

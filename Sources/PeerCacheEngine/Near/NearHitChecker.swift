@@ -46,7 +46,7 @@ final class NearHitChecker: Sendable {
             return key.withView(entries.storedInfo)?.stamp.clock
         }
         switch await cluster.call(owner, cache.message(.inspect, key: key.bytes), timeout: cluster.defaultTimeout) {
-        case .inspected(.stored(let stamp, _)), .inspected(.missing(_, _, let stamp, _)):
+        case .inspected(.stored(let stamp, _)), .inspected(.absent(let stamp, _, _)), .inspected(.missing(_, _, let stamp, _)):
             return stamp > .zero ? stamp.clock : nil
         default:
             return nil

@@ -75,12 +75,10 @@ extension Content {
     /// Copies a stored entry. `bytes` contains its tags followed by its value.
     fileprivate init(_ info: EntryInfo, _ bytes: UnsafeRawBufferPointer) {
         let ttl = info.ttl?.duration
-        if info.isAbsence {
-            self = .absence(ttl: ttl ?? .zero)
-            return
-        }
         let (tags, value) = info.split(bytes)
-        if info.isTombstone {
+        if info.isAbsence {
+            self.init(ContentView.absence(ttl: ttl ?? .zero, tags: tags))
+        } else if info.isTombstone {
             self.init(ContentView.tombstone(version: SourceVersion.read(value)))
         } else {
             self.init(ContentView.value(value, ttl: ttl, info.isLoaded ? .fill : .explicit, tags: tags))

@@ -163,7 +163,7 @@ final class Resumption: Sendable {
         var found: [Entry] = []
         for bucket in BucketIndex.all(of: slot) where occupied.contains(bucket) {
             _ = store.readBucket(bucket, now: cluster.clock.tick(), withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-                if id.cache == cache, !info.isTombstone {
+                if id.cache == cache, info.kind != .removal {
                     found.append(Entry(key: Array(key), info: info))
                 }
             }

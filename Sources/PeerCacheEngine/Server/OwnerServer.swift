@@ -36,7 +36,7 @@ final class OwnerServer: Sendable {
         self.responder = responder
     }
 
-    func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, usesNear: Bool) {
+    func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, known: Stamp, usesNear: Bool) {
         let outcome = keyOwner.read(request.hash, cluster.routing, callerCanLoad: loader != .owner) { () -> Void? in
             let hasResponded = responder.respondWithStoredValue(to: request, usesNear: usesNear, refreshes: true, else: .noLoader)
             return hasResponded ? () : nil
@@ -53,7 +53,7 @@ final class OwnerServer: Sendable {
             request.reply.send(.noLoader(miss: statistics.missReason(request.key)))
         case .needsLoad:
             statistics.counters.add(.served)
-            serveLoad(request, loadedBy: loader, usesNear: usesNear)
+            serveLoad(request, loadedBy: loader, known: known, usesNear: usesNear)
         }
     }
 
@@ -84,8 +84,9 @@ final class OwnerServer: Sendable {
     }
 
     /// Joins the load of a key that is not stored, and responds with its result.
-    private func serveLoad(_ request: CacheRequest, loadedBy loader: Request.Loader, usesNear: Bool) {
-        let intent = ReadIntent(request, loadedBy: loader)
+    private func serveLoad(_ request: CacheRequest, loadedBy loader: Request.Loader, known: Stamp, usesNear: Bool) {
+        // The load's stamp will exceed `known`, so a stamp from the far future must not count.
+        let intent = ReadIntent(request, loadedBy: loader).knowing(cluster.clock.accepts(known) ? known : .zero)
         let reply = request.reply
         let key = request.key
         let miss = statistics.missReason(key)

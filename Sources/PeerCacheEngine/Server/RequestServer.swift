@@ -132,8 +132,8 @@ final class RequestServer: MessageHandler {
             cache.loadServer.serveReload(request, replacing: stamp, intent: ReadIntent(request, loadedBy: callerCanLoad ? .caller : .owner))
         case _ where cache.descriptor.isStrict:
             cache.strictSupport?.serve(request)
-        case .get(let loader, _, let usesNear):
-            owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
+        case .get(let loader, let known, let usesNear):
+            owner.serveGet(request, loadedBy: loader, known: known, usesNear: usesNear)
         case .getFromPreviousOwner:
             owner.serveSuccessor(request)
         case .getMany(let loader, let usesNear):

@@ -12,7 +12,9 @@ extension ByteStore {
         guard ttl < Self.ttlLimit else { return .discarded }
         switch entry.kind {
         case .tombstone where WireAbsence.isAbsence(by: entry.value):
-            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: ttl.duration, now: now)
+            return entry.tags.bytes.withUnsafeBytes { tags in
+                applyAbsence(id, entry.key.bytes, tags: tags, stamp: entry.stamp, ttl: ttl.duration, now: now)
+            }
         case .tombstone:
             return applyTombstone(
                 id,

@@ -56,6 +56,9 @@ package struct BatchBuilder: ~Copyable {
 
         if info.isAbsence {
             entry.value = arena.data(WireAbsence.value)
+            entry.absence_ttl_ms = entry.ttl_ms
+            entry.absence_tags = arena.data(content ?? .empty)
+            entry.ttl_ms = WireEncoder.encoded(WireAbsence.compatibleTTL(info.ttl, hasTags: info.tagCount > 0))
         } else if let content {
             let (tags, value) = info.split(content)
             if tags.isEmpty {
@@ -68,7 +71,7 @@ package struct BatchBuilder: ~Copyable {
             entry.value = withUnsafeBytes(of: info.sourceVersion.bigEndian) { arena.data($0) }
         }
 
-        entryBytes += entry.key.len + entry.tags.len + entry.value.len + entry.tagged_value.len
+        entryBytes += entry.key.len + entry.tags.len + entry.value.len + entry.tagged_value.len + entry.absence_tags.len
         entries.append(entry)
     }
 

@@ -95,6 +95,12 @@ package enum PayloadDecoder {
         )
         decoded.lastRemoval = ClockReading(rawValue: min(message.last_removal, message.stamp_clock))
         decoded.isLoaded = message.loaded != 0
+        if kind == .tombstone, WireAbsence.isAbsence(by: decoded.value) {
+            guard let absenceTags = ValueTags(UnsafeRawBufferPointer(message.absence_tags)) else { throw .undecodable }
+            let absenceTTL = WireDecoder.ttl(message.absence_ttl_ms)
+            decoded.tags = absenceTTL == nil ? .unknown : absenceTags
+            decoded.ttl = absenceTTL ?? decoded.ttl
+        }
         return decoded
     }
 

@@ -121,6 +121,8 @@ package final class WireDecoder {
             request.trace = UnsafeRawBufferPointer(message.trace)
         }
         request.tags = try tags(message.tags)
+        request.absenceTTL = ttl(message.absence_ttl_ms)
+        request.absenceTags = try tags(message.absence_tags)
         return .request(request)
     }
 

@@ -74,6 +74,8 @@ package enum WireEncoder {
         message.expected_clock = request.expectedStamp.clock.rawValue
         message.expected_origin = request.expectedStamp.origin
         message.tags = .init(request.tags)
+        message.absence_ttl_ms = encoded(request.absenceTTL)
+        message.absence_tags = .init(request.absenceTags)
         pack(&message, as: .requests, append)
     }
 

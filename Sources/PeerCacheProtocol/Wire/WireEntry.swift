@@ -32,13 +32,3 @@ extension EntryInfo {
         expiry?.timeLeft(at: stamp.time)
     }
 }
-
-/// Encodes a cached absence as a removal with a one-byte payload.
-package enum WireAbsence {
-    package static let value: [UInt8] = [1]
-
-    /// Whether a removal with this payload is a cached absence.
-    package static func isAbsence(by value: UnsafeRawBufferPointer) -> Bool {
-        value.count == 1
-    }
-}

@@ -32,6 +32,9 @@ package struct WireRequest {
     package var trace = UnsafeRawBufferPointer.empty
     /// The value's tags (``ValueTags/bytes``). If there are any, the request has a value even if the `tombstone` flag is set.
     package var tags = UnsafeRawBufferPointer.empty
+    /// The TTL and the tags of a cached absence. See ``WireAbsence``.
+    package var absenceTTL: TimeToLive?
+    package var absenceTags = UnsafeRawBufferPointer.empty
 
     package init(kind: RequestKind, cache: UnsafeRawBufferPointer) {
         self.kind = kind

@@ -22,21 +22,21 @@ extension Shard {
         return RemovalRecord(cause: removal.cause, at: removal.at)
     }
 
-    /// Returns the reason why reading this entry is a miss. Returns `nil` for a readable value and for a cached "not found" result.
+    /// Returns the reason why reading this entry is a miss. Returns `nil` for a readable value, and for an absence that was not removed.
     func causeIfUnreadable(_ entry: EntryRef, now: Tick) -> RemovalCause? {
         if entry.state.isTombstone {
             return .removed
         }
-        if entry.isAbsence {
-            return nil
-        }
         if isCleared(entry) {
             return isRemovedByTag(entry) ? .tagged : .removed
+        }
+        if entry.isAbsence {
+            return nil
         }
         return entry.isExpired(at: now) ? .expired : nil
     }
 
-    /// Returns the removal cause to record for an entry that is being dropped. Returns `nil` for a cached "not found" result.
+    /// Returns the removal cause to record for an entry that is being dropped. Returns `nil` for an absence that was not removed.
     func cause(of entry: EntryRef, _ reason: DropReason) -> RemovalCause? {
         if let cause = causeIfUnreadable(entry, now: now) {
             return cause
@@ -63,7 +63,7 @@ extension Shard {
     /// Remembers why an entry is leaving, and counts it if it is a value.
     mutating func recordRemoval(of entry: EntryRef, _ cause: RemovalCause) {
         order.removalCauses.insert(entry.hash, cause, now: now)
-        if !entry.state.isTombstone {
+        if !entry.state.isTombstone, !entry.isAbsence {
             counts.droppedValues.increment(cause)
         }
     }

@@ -17,9 +17,16 @@ extension ByteStore {
 
     /// Records that the loader found no value. `stamp` is the time at which the load began. A later write replaces this entry, but a load
     /// that began earlier does not. The entry is evicted like a value, so that "not found" results cannot displace tombstones.
-    package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
+    package func applyAbsence(
+        _ id: KeyID,
+        _ key: RawSpan,
+        tags: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
+        stamp: Stamp,
+        ttl: Duration,
+        now: Tick
+    ) -> WriteResult {
         key.withUnsafeBytes { key in
-            let request = WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now)
+            let request = WriteRequest(id: id, key: key, content: .absence(ttl: ttl), tags: tags, now: now)
             return write(request, stamp: stamp).result
         }
     }

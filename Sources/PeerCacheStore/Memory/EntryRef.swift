@@ -31,7 +31,7 @@ struct EntryRef {
     // bit 31. The upper bits make a value look too long for a lock-free read, so the reader falls back to taking the lock.
     static let contentBytesMax: UInt32 = 0x07FF_FFFF
     static let tagCodeShift: UInt32 = 27
-    /// The length field of an entry that records an absent value.
+    /// The bit in the length field that marks an absent value.
     static let absence: UInt32 = 0x8000_0000
 
     let address: UnsafeMutableRawPointer
@@ -123,7 +123,7 @@ struct EntryRef {
         return UInt8(truncatingIfNeeded: ValueTags.length(ofCode: code))
     }
 
-    /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value.
+    /// Whether the entry records that the loader found no value. Such an entry has only tags, and is evicted like a value.
     var isAbsence: Bool { (length & Self.absence) != 0 }
 
     /// The tick at which the entry expires. It is only valid if ``State/expires`` is set.

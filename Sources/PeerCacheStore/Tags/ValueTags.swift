@@ -8,6 +8,8 @@ package struct ValueTags: Hashable, Sendable {
     package static let empty = ValueTags()
     /// Marks a loaded value that has more than ``countMax`` tags. Such a value is never stored.
     package static let tooMany = ValueTags(CollectionOfOne(.wildcard))
+    /// Stands in for tags that are not known. Every tag removal in the cache matches it.
+    package static let unknown = ValueTags(CollectionOfOne(.wildcard))
 
     package let bytes: [UInt8]
 

@@ -9,7 +9,7 @@ package enum Content: Sendable {
     /// A removal. In a versioned cache, `version` comes from the data source. If it is `nil`, the value is removed whatever its version.
     case tombstone(version: UInt64? = nil)
     /// The loader found no value.
-    case absence(ttl: Duration)
+    case absence(ttl: Duration, tags: ValueTags)
 
     package init(_ view: ContentView) {
         switch view {
@@ -17,8 +17,8 @@ package enum Content: Sendable {
             self = .value(ByteBuffer(bytes: bytes), ttl: ttl, isFill: kind == .fill, tags: ValueTags(tags) ?? .empty)
         case .tombstone(let version):
             self = .tombstone(version: version)
-        case .absence(let ttl):
-            self = .absence(ttl: ttl)
+        case .absence(let ttl, let tags):
+            self = .absence(ttl: ttl, tags: ValueTags(tags) ?? .unknown)
         }
     }
 
@@ -42,5 +42,5 @@ package enum Content: Sendable {
 package enum ContentView {
     case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind, tags: UnsafeRawBufferPointer = .empty)
     case tombstone(version: UInt64?)
-    case absence(ttl: Duration)
+    case absence(ttl: Duration, tags: UnsafeRawBufferPointer)
 }

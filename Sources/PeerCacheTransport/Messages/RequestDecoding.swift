@@ -143,12 +143,19 @@ extension ContentView {
         if !isMarkedAsRemoval || !wire.tags.isEmpty {
             let writeKind: WriteKind = wire.has(.fill) ? .fill : .explicit
             self = .value(wire.value, ttl: wire.ttlDuration, writeKind, tags: wire.tags)
-        } else if wire.kind == .endLease, let ttl = wire.ttlDuration {
-            self = .absence(ttl: ttl)
+        } else if wire.kind == .endLease, wire.ttl != nil {
+            self = .absence(in: wire)
         } else if isReplicated, WireAbsence.isAbsence(by: wire.value) {
-            self = .absence(ttl: wire.ttlDuration ?? .zero)
+            self = .absence(in: wire)
         } else {
             self = .tombstone(version: SourceVersion.read(wire.value))
         }
+    }
+
+    private static func absence(in wire: WireRequest) -> ContentView {
+        guard let ttl = wire.absenceTTL else {
+            return .absence(ttl: wire.ttlDuration ?? .zero, tags: WireAbsence.unknownTags)
+        }
+        return .absence(ttl: ttl.duration, tags: wire.absenceTags)
     }
 }

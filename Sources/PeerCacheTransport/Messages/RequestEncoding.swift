@@ -27,10 +27,15 @@ extension Message {
             } else {
                 append(&wire, value: .empty, to: &frames)
             }
-        case .absence(let ttl):
+        case .absence(let ttl, let tags):
             wire.set(.tombstone)
             wire.ttlDuration = ttl
-            WireAbsence.value.withUnsafeBytes { append(&wire, value: $0, to: &frames) }
+            wire.absenceTTL = wire.ttl
+            wire.ttl = WireAbsence.compatibleTTL(wire.ttl, hasTags: !tags.isEmpty)
+            tags.bytes.withUnsafeBytes { tagBytes in
+                wire.absenceTags = tagBytes
+                WireAbsence.value.withUnsafeBytes { append(&wire, value: $0, to: &frames) }
+            }
         case .value(let value, let ttl, let isFill, let tags):
             wire.set(.fill, if: isFill)
             wire.ttlDuration = ttl

@@ -70,7 +70,7 @@ package enum Response: Sendable {
             .load
         case .inspected(.stored):
             .ok
-        case .inspected(.missing):
+        case .inspected(.missing), .inspected(.absent):
             .absent
         case .versionedValue(let versioned):
             versioned.found == nil ? .absent : .ok
@@ -102,6 +102,8 @@ extension QuorumRead.Response {
 /// The metadata that a peer has for a key, returned by an `inspect` request.
 package enum Inspection: Sendable {
     case stored(Stamp, ttl: TimeToLive?)
+    /// The loader's nil is cached. This is sent like ``missing(_:removedAgo:removal:cause:)``, with a stamp and without a miss reason.
+    case absent(Stamp, ttl: TimeToLive?, tags: ValueTags)
     /// - Parameters:
     ///   - removal: The stamp of the key's tombstone, or zero if it has none.
     ///   - cause: Why the store dropped the value. Its name is sent as the response's message, which older peers leave empty.

@@ -93,6 +93,8 @@ extension Response {
         switch kind {
         case .readForUpdate:
             return .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.updateLock))
+        case .inspect where wire.miss == nil && wire.stamp > .zero:
+            return .inspected(.absent(wire.stamp, ttl: wire.ttl, tags: ValueTags(wire.tags) ?? .empty))
         case .inspect:
             let causeName = wire.text
             let cause = RemovalCause.allCases.first { $0.name == causeName }
@@ -224,6 +226,10 @@ extension Inspection {
             wire.stamp = stamp
             wire.ttl = ttl
             return .none
+        case .absent(let stamp, let ttl, let tags):
+            wire.stamp = stamp
+            wire.ttl = ttl
+            return .value(ByteBuffer(), tags: tags)
         case .missing(let miss, let age, let removal, let cause):
             wire.miss = miss
             wire.timeSinceRemoval = age

@@ -20,7 +20,7 @@ import Testing
         development_scope 7/9, tunnelled 80/12
         Request: id 1/8, kind 2/6, timeout_ms 3/6, cache 4/15, fingerprint 5/7, key 6/15, value 7/15, ttl_ms 8/8, stamp_clock 9/9, \
         stamp_origin 10/7, flags 11/6, chunked 12/8, placement 14/9, quorum_code 15/6, trace 16/15, expected_clock 18/9, \
-        expected_origin 19/7, lease 21/9, tags 60/15
+        expected_origin 19/7, lease 21/9, tags 60/15, absence_ttl_ms 61/8, absence_tags 62/15
         Response: id 1/8, status 2/6, value 3/15, ttl_ms 4/8, stamp_clock 5/9, stamp_origin 6/7, chunked 7/8, message 8/15, placement 9/9, \
         near_number 20/9, replicated_through 21/9, source_version 22/9, lease 24/9, miss 25/6, expired 26/12, pool_delay_ms 27/6, \
         cut_off 50/12, tags 60/15, sick_for_ms 75/8
@@ -39,7 +39,7 @@ import Testing
         TransferBatch: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*, strict_watermarks 6/16*
         Bucket: index 1/6, watermark_clock 2/9, watermark_origin 3/7, entries 4/16*, cache_watermarks 5/16*, unchanged 72/12
         Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, tags 60/15, tagged_value 61/15, \
-        last_removal 62/9, loaded 70/12
+        last_removal 62/9, loaded 70/12, absence_ttl_ms 71/8, absence_tags 72/15
         Compare: buckets 1/6*, words 2/7*, watermark_clocks 3/9*, watermark_origins 4/7*
         Listing: next 1/6, slots 2/15, keys 3/15
         Seal: copies 1/6, read_from 2/6, acked_by 3/6, slots 4/15, query 5/12, lists 6/16*, since 7/9

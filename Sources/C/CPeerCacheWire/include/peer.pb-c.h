@@ -116,10 +116,12 @@ struct  Peercache__Request
   uint32_t expected_origin;
   uint64_t lease;
   ProtobufCBinaryData tags;
+  uint64_t absence_ttl_ms;
+  ProtobufCBinaryData absence_tags;
 };
 #define PEERCACHE__REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__request__descriptor) \
-    , 0, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0, 0, 0, {0,NULL} }
+    , 0, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0, 0, 0, {0,NULL}, 0, {0,NULL} }
 
 
 struct  Peercache__Response
@@ -347,10 +349,12 @@ struct  Peercache__Entry
   ProtobufCBinaryData tagged_value;
   uint64_t last_removal;
   protobuf_c_boolean loaded;
+  uint64_t absence_ttl_ms;
+  ProtobufCBinaryData absence_tags;
 };
 #define PEERCACHE__ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__entry__descriptor) \
-    , 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, 0, 0 }
+    , 0, {0,NULL}, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, 0, 0, 0, {0,NULL} }
 
 
 struct  Peercache__Compare
