@@ -87,12 +87,12 @@ package final class DependencyGraph: Sendable {
         if added.isEmpty {
             return false
         }
-        node(name).isDependent.store(true, ordering: .relaxed)
+        let hadInputs = node(name).isDependent.exchange(true, ordering: .relaxed)
         for input in added {
             node(input).isInput.store(true, ordering: .sequentiallyConsistent)
         }
         markCycles(through: name)
-        removeValuesDerivedBeforeChanges(toInputs: added)
+        removeValuesDerivedBeforeChanges(in: name, from: added, hadInputs: hadInputs)
         return true
     }
 
@@ -132,13 +132,25 @@ package final class DependencyGraph: Sendable {
     }
 
     /// Removes derived values that this process's earlier changes did not remove, because it did not know the dependency yet.
-    private func removeValuesDerivedBeforeChanges(toInputs inputs: [String]) {
-        for cache in caches.all where !cluster.lifecycle.isAlone {
-            guard node(cache.name).hasChanged.load(ordering: .sequentiallyConsistent) else { continue }
-            let affectsInputs = inputs.contains(cache.name) || dependents(of: cache.name).contains { inputs.contains($0.name) }
-            if affectsInputs {
-                cache.derivedValues.startRemovingDerivedValues(of: .all)
-            }
+    ///
+    /// Only values that were built through the new dependency can be stale. They have the tag of the input, and in the caches further down
+    /// also the tag of the dependent cache. Either tag would do there, but that of the newer cache spares the values of other builds.
+    /// - Parameter hadInputs: Whether the dependent cache was known before, so that the input is the newer one.
+    private func removeValuesDerivedBeforeChanges(in name: String, from inputNames: [String], hadInputs: Bool) {
+        guard !cluster.lifecycle.isAlone, let dependent = caches[name] else { return }
+        let changedInputs = inputNames.compactMap { caches[$0] }.filter { mayHaveChanged($0.name) }
+        guard !changedInputs.isEmpty else { return }
+
+        let inputTags: [HashedTag] = changedInputs.map { .input($0.descriptor) }
+        let indirectTags: [HashedTag] = hadInputs ? inputTags : [.input(dependent.descriptor)]
+        dependent.derivedValues.startRemovingOwnValues(tagged: inputTags, thenDerivedValuesTagged: indirectTags)
+    }
+
+    /// Whether this process has changed a cache, or one of its direct or indirect inputs.
+    private func mayHaveChanged(_ name: String) -> Bool {
+        caches.all.contains { cache in
+            guard node(cache.name).hasChanged.load(ordering: .sequentiallyConsistent) else { return false }
+            return cache.name == name || dependents(of: cache.name).contains { $0.name == name }
         }
     }
 

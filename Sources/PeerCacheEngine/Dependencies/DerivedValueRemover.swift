@@ -4,12 +4,20 @@ package final class DerivedValueRemover: Sendable {
     private let cache: CacheDescriptor
     package let dependencies: DependencyGraph
     private let dependencyNode: DependencyGraph.Node
+    private let bulkRemover: BulkRemover
 
-    init(cluster: Cluster, cache: CacheDescriptor, dependencies: DependencyGraph, dependencyNode: DependencyGraph.Node) {
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        dependencies: DependencyGraph,
+        dependencyNode: DependencyGraph.Node,
+        bulkRemover: BulkRemover
+    ) {
         self.cluster = cluster
         self.cache = cache
         self.dependencies = dependencies
         self.dependencyNode = dependencyNode
+        self.bulkRemover = bulkRemover
     }
 
     /// Runs a write, and then removes the values that were derived from the changed entries. A cache without dependents pays only for
@@ -67,6 +75,25 @@ package final class DerivedValueRemover: Sendable {
         if dependencyNode.noteChange() {
             _ = submit(change)
         }
+    }
+
+    /// Removes this cache's own values in the background, and then those of its dependents. Use this for changes that it has missed.
+    func startRemovingOwnValues(tagged ownTags: [HashedTag], thenDerivedValuesTagged derivedTags: [HashedTag]) {
+        // The task is refused only if the peer has stopped, and can then neither send nor retry a removal.
+        cluster.tasks.start { [self] in
+            let tags = ownTags + [.anyInput]
+            guard await removeOwnValues(tagged: tags), await removeFromDependents(derivedTags + [.anyInput]) else {
+                bulkRemover.queueRemoval(of: tags)
+                queueRemovalOfDerivedValues(of: .tags(derivedTags))
+                return
+            }
+        }
+    }
+
+    private func removeOwnValues(tagged tags: [HashedTag]) async -> Bool {
+        guard cluster.lifecycle.hasJoined else { return false }
+        let stamp = try? await bulkRemover.removeTags(tags, until: cluster.removalDeadline, waiting: .unlessSlow())
+        return stamp != nil
     }
 
     /// Hides derived values from this process, and leaves their removal to ``PendingRemovals``. A successful retry is itself a change to

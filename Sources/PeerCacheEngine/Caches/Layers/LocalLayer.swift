@@ -72,7 +72,8 @@ struct LocalLayer {
             cluster: cluster,
             cache: descriptor,
             dependencies: services.dependencies,
-            dependencyNode: dependencyNode
+            dependencyNode: dependencyNode,
+            bulkRemover: bulkRemover
         )
 
         otherVersions = OtherVersions(cache: descriptor, services: services)
