@@ -11,7 +11,8 @@ extension Cache {
     /// start its closure (`LoaderReference.md, "Second loads"`). If the key is written or removed during the load, the loaded value is not
     /// stored. If `load` returns nil in a cancelled task, the other callers do not receive that nil.
     ///
-    /// A caller on another instance also runs its own closure if `load` throws, or takes far longer than usual.
+    /// A caller on another instance also runs its own closure if `load` throws, or takes far longer than usual. `load` must
+    /// therefore be safe to repeat, unless you turn ``CacheOptions/allowsSecondLoads`` off.
     ///
     /// - Throws: The errors of ``get(_:)``. If this call's `load` throws, its error is rethrown unless an expired value can be served.
     @inlinable

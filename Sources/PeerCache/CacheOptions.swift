@@ -100,6 +100,12 @@ public struct CacheOptions: Sendable, Hashable {
     public var audit: Audit
     /// The instance that runs the cache's loader after a miss. Defaults to ``LoadsOn/caller``.
     public var loadsOn: LoadsOn
+    /// Whether another instance may start loading a key while a slow load of it is still running. Defaults to true, so a loader or a
+    /// `getOrLoad` closure must be safe to repeat.
+    ///
+    /// Turn this off for work such as spending a single-use token. Readers then wait for a stuck load until ``loadTimeout``, and throw.
+    /// A crash, a deploy or an invalidation can still repeat a load (`LoaderReference.md, "Turning second loads off"`).
+    public var allowsSecondLoads: Bool
     /// The names of the caches in ``dependsOn``.
     package var inputNames: [String] = []
     /// Whether ``memoryMax`` also applies on peers that store the cache's values without having registered the cache.
@@ -131,7 +137,8 @@ public struct CacheOptions: Sendable, Hashable {
         replaces: String? = nil,
         dependsOn: [any NamedCache] = [],
         audit: Audit = .off,
-        loadsOn: LoadsOn = .caller
+        loadsOn: LoadsOn = .caller,
+        allowsSecondLoads: Bool = true
     ) {
         self.ttl = ttl
         self.copies = copies
@@ -156,6 +163,7 @@ public struct CacheOptions: Sendable, Hashable {
         self.replaces = replaces
         self.audit = audit
         self.loadsOn = loadsOn
+        self.allowsSecondLoads = allowsSecondLoads
         self.dependsOn = dependsOn
     }
 

@@ -54,7 +54,8 @@ final class StrictCache: Consistency {
 
     /// Loads a key that the quorum has missed. The key's owner coordinates the load if possible, so that all readers share it.
     private func load(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome? {
-        guard let owner = cluster.routing.owner(key.hash), cluster.health.sustained(owner).isAnswering else {
+        guard let owner = cluster.routing.owner(key.hash), !cache.options.allowsSecondLoads || cluster.health.sustained(owner).isAnswering
+        else {
             statistics.history.record(key.hash, .absent, .ownerLost)
             return nil
         }
@@ -68,7 +69,7 @@ final class StrictCache: Consistency {
     private func load(_ key: HashedKey, at owner: PeerID, intent: ReadIntent) async throws -> ReadOutcome? {
         let loader = intent.requestedLoader(in: cache)
         let message = cache.message(.get(loadedBy: loader, known: intent.known), key: key.bytes)
-        let response = await requests.send(message, to: owner, intent: intent, waiting: .unlessSick)
+        let response = await requests.send(message, to: owner, intent: intent, waiting: cache.loadWaitPolicy)
         statistics.history.record(key.hash, ifMissed: response)
         switch response {
         case .value(let found, _, _):

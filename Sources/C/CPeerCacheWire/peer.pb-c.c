@@ -2695,7 +2695,7 @@ const ProtobufCMessageDescriptor peercache__caches__descriptor =
   (ProtobufCMessageInit) peercache__caches__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[22] =
+static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[23] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2961,20 +2961,32 @@ static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[22] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    102,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, single_load_timeout_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__cache__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 8 },
   { 90, 10 },
-  { 0, 22 }
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor peercache__cache__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Cache),
-  22,
+  23,
   peercache__cache__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__cache__number_ranges,

@@ -6,6 +6,9 @@ extension CacheOptions {
         var options = HostOptions(bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
         options.sourceLag = TimeToLive(roundingUp: TimeSpan(sourceLagSetting.explicit ?? .zero))
         options.presetKind = presetKind
+        if !allowsSecondLoads {
+            options.singleLoadTimeout = TimeToLive(roundingUp: TimeSpan(loadTimeout))
+        }
         if announcesMemoryMax, let memoryMax {
             options.memoryMax = UInt64(clamping: memoryMax.bytes)
             options.storeBytes = UInt64(clamping: store.memory.limit)
@@ -16,6 +19,10 @@ extension CacheOptions {
     /// Applies announced options on a peer whose store has the given size.
     mutating func adopt(_ announced: HostOptions, storeBytes: Int) {
         presetKind = announced.presetKind
+        if announced.singleLoadTimeout > .zero {
+            allowsSecondLoads = false
+            loadTimeout = announced.singleLoadTimeout.duration
+        }
         if announced.bypassesTier {
             tier = false
         }

@@ -44,6 +44,8 @@ package final class CacheDescriptor: Sendable {
     let mayServeStale: Bool
     /// The timeout for requests that may run a loader on another peer.
     package let remoteLoadTimeout: RequestTimeout
+    /// How long a reader that could load a key itself waits for the key's owner.
+    package let loadWaitPolicy: WaitPolicy
     /// The threads that the backing store needs, or `nil` if the cache has no such store.
     let backingStoreThreads: TaskOwner.Threads?
     package let hasLaggingSource: Bool
@@ -80,6 +82,7 @@ package final class CacheDescriptor: Sendable {
         jitter = Jitter(options.ttlJitter)
         // The extra second lets the owner report that the load has timed out before the request itself does.
         remoteLoadTimeout = RequestTimeout(max(cluster.requestTimeout, options.loadTimeout + .seconds(1)))
+        loadWaitPolicy = options.allowsSecondLoads ? .unlessSick : .unlessUnresponsive()
         backingStoreThreads = definition.backingStore?.threads
         hasLaggingSource = definition.hasLaggingSource
         hasSecretKeys = Atomic(options.keysAreSecret)

@@ -10,6 +10,7 @@ package protocol CacheSettings: Sendable {
     var sharesObjects: Bool { get }
     var loadTimeout: Duration { get }
     var loadsOnOwner: Bool { get }
+    var allowsSecondLoads: Bool { get }
     var refreshAt: Double? { get }
     var staleFor: Duration { get }
     var staleWindow: TickSpan { get }

@@ -128,6 +128,9 @@ package final class FencedReader: Sendable {
     /// Keeps another instance's trouble from failing a read that can load the key itself.
     private func recover(from error: EngineError, _ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
         switch error.kind {
+        // Another instance may be loading the key, and nothing would order a local load with that one.
+        case .loadFailed where !cache.options.allowsSecondLoads, .overloaded where !cache.options.allowsSecondLoads:
+            throw recentFailures.error(of: key, by: intent.runner.kind) ?? error
         case .loadFailed where intent.callerCanLoad || !cache.options.loadsOnOwner:
             if let ownError = recentFailures.error(of: key, by: intent.runner.kind) {
                 throw ownError
@@ -150,7 +153,7 @@ package final class FencedReader: Sendable {
             return try inputs.readOutcome(of: load) ?? unchanged
         }
         let request = cache.message(.getReplacement(of: found.stamp, loadedBy: intent.requestedLoader(in: cache)), key: key.bytes)
-        let response = await requests.send(request, to: peer, intent: intent, waiting: .unlessSick)
+        let response = await requests.send(request, to: peer, intent: intent, waiting: cache.loadWaitPolicy)
         switch response {
         case .value(var replacement, _, _):
             replacement.isCacheable = false  // The owner has not registered this peer for invalidations.

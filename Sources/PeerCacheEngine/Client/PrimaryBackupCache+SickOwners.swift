@@ -8,7 +8,7 @@ extension PrimaryBackupCache {
     /// Returns how long a read waits for a sick peer.
     func readPolicy(_ intent: ReadIntent, canLoad: Bool, _ deadline: Deadline) -> WaitPolicy {
         if canLoad {
-            return .unlessSick
+            return cache.loadWaitPolicy
         }
         // An owner that fell silent when the read began is found to be unresponsive just after the deadline.
         let limit = deadline.time + RequestTimeout.minimum

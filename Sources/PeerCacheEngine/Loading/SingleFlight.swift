@@ -94,7 +94,8 @@ package final class SingleFlight: WaitQueue {
         process = services.cluster.health.process
         counters = local.statistics.counters
         let timeout = max(.milliseconds(1), cache.options.loadTimeout)
-        state = Lock(State(coalescer: LoadCoalescer(timeout: timeout, loadsMax: services.loadsMax)))
+        let coalescer = LoadCoalescer(timeout: timeout, loadsMax: services.loadsMax, allowsSecondLoads: cache.options.allowsSecondLoads)
+        state = Lock(State(coalescer: coalescer))
     }
 
     // MARK: Waiters

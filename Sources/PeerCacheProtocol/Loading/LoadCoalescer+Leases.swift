@@ -52,7 +52,7 @@ extension LoadCoalescer {
 
     /// Returns the waiters on the holder's instance, or `nil` if no other instance could take the load over.
     package func waitersToSkip(replacing leaseholder: WaiterID) -> [WaiterID]? {
-        guard let site = holder(leaseholder)?.runner.site, let lease = leases[leaseholder] else { return nil }
+        guard allowsSecondLoads, let site = holder(leaseholder)?.runner.site, let lease = leases[leaseholder] else { return nil }
         guard candidates(for: lease).contains(where: { $0.runner.site != site }) else { return nil }
         return loads[lease]?.waiters.ids { $0.site == site }
     }
@@ -82,9 +82,10 @@ extension LoadCoalescer {
         grant(lease, to: waiter, as: .first, now: now, &effects)
     }
 
-    /// Lets every remaining runner try at once, after the last holder has failed.
+    /// Lets every remaining runner try at once, after the last holder has failed. Without second loads, they take turns.
     private mutating func grantRetries(_ lease: Stamp, now: Instant, _ effects: inout [Effect]) {
-        let waiters = candidates(for: lease)
+        let candidates = candidates(for: lease)
+        let waiters = allowsSecondLoads ? candidates[...] : candidates.prefix(1)
         if waiters.isEmpty {
             endWithoutRunner(lease, &effects)
         }
@@ -101,6 +102,7 @@ extension LoadCoalescer {
 
     /// Lets one more waiter query the data source, if the holders are stuck.
     mutating func grantSecondLease(_ lease: Stamp, now: Instant, _ effects: inout [Effect]) {
+        guard allowsSecondLoads else { return }
         guard let grants = loads[lease]?.grants, let latest = grants.holders.last, !isOverdue(lease, now: now) else { return }
         let elapsed = now - latest.start
         guard elapsed >= min(LoadHistory.stuckAfterMin, timeout / 2) else { return }
@@ -193,7 +195,8 @@ extension LoadCoalescer {
         }
         loads[lease]?.isRefresh = false
         loads[lease]?.grants?.failureCount += 1
-        if loads[lease]?.grants?.failureCount == Self.failuresMax {
+        // A newcomer would start a load of its own beside the retries.
+        if allowsSecondLoads, loads[lease]?.grants?.failureCount == Self.failuresMax {
             closeToNewWaiters(lease)
         }
         if !hasOtherHolders {

@@ -110,15 +110,18 @@ package struct LoadCoalescer: Sendable {
     let timeout: Duration
     let loadsMax: Int
     private let waitersMax: Int
+    let allowsSecondLoads: Bool
 
     /// - Parameters:
     ///   - timeout: The time after which a load fails its waiters and releases its key.
     ///   - loadsMax: The limit on running loads. Further loads are rejected, because queuing could deadlock loaders that read other caches.
     ///   - waitersMax: The limit on waiters per load.
-    package init(timeout: Duration, loadsMax: Int, waitersMax: Int = 65_536) {
+    ///   - allowsSecondLoads: Whether a load may have several holders at once. Otherwise, a holder keeps its lease until it has ended.
+    package init(timeout: Duration, loadsMax: Int, waitersMax: Int = 65_536, allowsSecondLoads: Bool = true) {
         self.timeout = timeout
         self.loadsMax = loadsMax
         self.waitersMax = waitersMax
+        self.allowsSecondLoads = allowsSecondLoads
     }
 
     package var count: Int { loads.count }
@@ -285,7 +288,7 @@ package struct LoadCoalescer: Sendable {
 
     /// Like an error, a timeout concerns only the instances that were stuck. Returns the waiters that should load the key themselves.
     private func waitersSparedByTimeout(of lease: Stamp, now: Instant) -> [WaiterID] {
-        guard let load = loads[lease], let grants = load.grants else { return [] }
+        guard allowsSecondLoads, let load = loads[lease], let grants = load.grants else { return [] }
         let mostOfTimeout = timeout - timeout / 4
         let stuck = grants.holders.filter { $0.reason == .first || now - $0.start >= mostOfTimeout }
         let stuckSites = stuck.isEmpty ? [load.site] : stuck.map(\.runner.site)

@@ -80,6 +80,8 @@ package struct HostOptions: Hashable, Sendable {
     package var requiresTier = false
     /// The kind that a preset has declared, which is `.reloadable` or `.cacheOnly`.
     package var presetKind: CacheKind?
+    /// The cache's `loadTimeout` if it allows no second loads, and otherwise zero. The owner must then give up before the readers do.
+    package var singleLoadTimeout = TimeToLive.zero
 
     package init(bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
         self.bypassesTier = bypassesTier

@@ -40,6 +40,7 @@ package enum WireCaches {
             message.shares_tier = sharesTier ? 1 : 0
             message.requires_tier = options.requiresTier ? 1 : 0
             message.preset_kind = options.presetKind?.rawValue ?? 0
+            message.single_load_timeout_ms = options.singleLoadTimeout.milliseconds
             message.stays_in_region = options.staysInRegion ? 1 : 0
         }
         return message
@@ -81,6 +82,7 @@ package enum WireCaches {
             )
             cache.hostOptions?.sourceLag = TimeToLive(milliseconds: message.source_lag_ms)
             cache.hostOptions?.requiresTier = message.requires_tier != 0
+            cache.hostOptions?.singleLoadTimeout = TimeToLive(milliseconds: message.single_load_timeout_ms)
             // Only the quorum sizes make a cache strict.
             let presetKind = CacheKind(rawValue: message.preset_kind)
             cache.hostOptions?.presetKind = presetKind == .strict ? nil : presetKind

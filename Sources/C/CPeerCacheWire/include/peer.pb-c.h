@@ -482,10 +482,11 @@ struct  Peercache__Cache
   uint32_t quorum_code;
   protobuf_c_boolean has_versions;
   uint32_t preset_kind;
+  uint64_t single_load_timeout_ms;
 };
 #define PEERCACHE__CACHE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__cache__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0 }
 
 
 struct  Peercache__TagRemovals
