@@ -172,7 +172,7 @@ extension Cache {
         } else {
             inputs?.apply(to: &result, of: key, in: untyped.inputs, old: old)
         }
-        untyped.sourceLoader.resolveTTL(of: &result, key)
+        untyped.sourceLoader.complete(&result, of: key)
         return ClosureResult(original: loaded.value, encoded: result)
     }
 }

@@ -14,6 +14,8 @@ package protocol AdminDataSource: Sendable {
     func clusterStatus() async -> ClusterStatus
     /// Returns whether the keys of a cache must not appear on a page.
     func keysAreSecret(in cache: String) -> Bool
+    /// Parses a key with the cache's key type.
+    func keyBytes(ofText text: String, in cache: String) throws(KeyLookupError) -> [UInt8]
     /// Looks up a key without loading it.
     func report(key: [UInt8], in cache: String) async throws(KeyLookupError) -> KeyReport
 }

@@ -67,8 +67,40 @@ private struct PeerAdminSource: AdminDataSource {
         peer.engine.caches.versions(of: cache).contains { $0.descriptor.keysAreSecret }
     }
 
-    func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
+    private func cache(named name: String) throws(KeyLookupError) -> UntypedCache {
         guard let cache = peer.engine.caches.onePerName.first(where: { $0.baseName == name }) else { throw .unknownCache }
+        return cache
+    }
+
+    /// Returns nil if the cache takes any bytes as keys, or if this peer only hosts it.
+    private func keyType(of cache: UntypedCache) -> (any CacheKey.Type)? {
+        guard !cache.storesPages else { return nil }
+        return peer.keyTypes.withLock { $0[cache.baseName] }
+    }
+
+    func keyBytes(ofText text: String, in name: String) throws(KeyLookupError) -> [UInt8] {
+        let cache = try cache(named: name)
+        guard let keyType = keyType(of: cache) else {
+            if cache.descriptor.types.isHosted, cache.descriptor.typeFingerprint != 0 {
+                throw KeyLookupError(message: "This peer has not registered the cache, so it does not know its key type. Choose one.")
+            }
+            return Array(text.utf8)
+        }
+        // Copying a key often adds spaces. They can be a part of a string, so the text is tried unchanged first.
+        let withoutSpaces = text.filter { !$0.isWhitespace }
+        guard let bytes = keyType.keyBytes(ofText: text) ?? keyType.keyBytes(ofText: withoutSpaces) else {
+            throw KeyLookupError(
+                message: "The key is not a valid `\(keyType)`. Correct it, or choose a key type. A custom type needs `init?(keyText:)`."
+            )
+        }
+        return bytes
+    }
+
+    func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
+        let cache = try cache(named: name)
+        if let keyType = keyType(of: cache), key.withUnsafeBytes({ keyType.init(keyBytes: $0) }) == nil {
+            throw KeyLookupError(message: "The cache's keys have the type `\(keyType)`. Choose the key type “Automatic”.")
+        }
         let bytes = cache.storesPages ? PageKey.bytes(ofTyped: key) : key
         guard bytes.count <= WireLimits.keyBytesMax else {
             throw KeyLookupError(message: "The key exceeds \(WireLimits.keyBytesMax) bytes.")

@@ -15,6 +15,7 @@ struct CacheSample: Sendable {
     var sets: UInt64
     var removes: UInt64
     var evictions: UInt64
+    var missCauses: [MissCause: UInt64] = [:]
     var readHistogram: [UInt64]
     var loadHistogram: [UInt64]
     /// The total duration of the reads that missed the near cache.
@@ -36,6 +37,9 @@ struct CacheSample: Sendable {
         removes = counters.value(.removes)
         misses = counters.misses
         evictions = cache.statistics.evictions
+        for cause in MissCause.allCases {
+            missCauses[cause] = cause.counters.reduce(0) { $0 &+ counters.value($1) }
+        }
 
         let readDurations = cache.statistics.metrics.operations.reading(.get)
         readHistogram = readDurations.counts
@@ -60,6 +64,7 @@ struct CacheSample: Sendable {
         delta.sets &-= before.sets
         delta.removes &-= before.removes
         delta.evictions &-= before.evictions
+        delta.missCauses.merge(before.missCauses) { $0 &- $1 }
         delta.readHistogram = zip(readHistogram, before.readHistogram).map { $0 &- $1 }
         delta.loadHistogram = zip(loadHistogram, before.loadHistogram).map { $0 &- $1 }
         delta.readTime = readTime.since(before.readTime)
@@ -74,5 +79,32 @@ struct CacheSample: Sendable {
         let meanRead = MeasuredTime(nanoseconds: Double(readTime.nanoseconds) / Double(readCount))
         let meanLoad = MeasuredTime(nanoseconds: Double(loadTime.nanoseconds) / Double(loads))
         return PeerStatus.Cache.Costs.isUseless(read: meanRead, load: meanLoad)
+    }
+}
+
+extension MissCause {
+    fileprivate var counters: [CacheCounter] {
+        switch self {
+        case .uncachedNil:
+            [.uncachedNils]
+        case .tooManyTags:
+            [.uncachedForTags]
+        case .tooLarge:
+            [.uncachedForSize]
+        case .notStored:
+            [.uncachedByRequest]
+        case .newKey:
+            [.missedNeverHeld]
+        case .expired:
+            [.missedExpired]
+        case .evicted:
+            [.missedEvicted]
+        case .invalidated:
+            [.missedRemoved, .missedTagged]
+        case .undecodable:
+            [.missedUndecodable]
+        case .ownerLost:
+            [.missedLost]
+        }
     }
 }

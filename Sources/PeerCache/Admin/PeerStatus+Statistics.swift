@@ -15,7 +15,8 @@ extension PeerStatus.Cache {
         _ totals: CacheSample,
         since before: CacheSample?,
         failingFor: TimeSpan?,
-        slowerThanLoaderFor: TimeSpan?
+        slowerThanLoaderFor: TimeSpan?,
+        feedRules: [String]
     ) {
         let delta = totals.since(before)
         let usage = cache.statistics.usage
@@ -62,6 +63,9 @@ extension PeerStatus.Cache {
             hasLoader: hasLoader
         )
         storesPages = cache.storesPages
+        profile = CacheProfile(cache, feedRules: feedRules)
+        let occurring = delta.missCauses.filter { $0.value > 0 }
+        missCauses = Dictionary(uniqueKeysWithValues: occurring.map { ($0.key.rawValue, $0.value) })
         if let summary = cache.auditor?.summary(now: cache.cluster.time) {
             let oldestSeconds = summary.oldestAge / .seconds(1)
             audit = PeerStatus.Audit(checked: summary.checked, stale: summary.stale, oldestSeconds: oldestSeconds)

@@ -100,6 +100,7 @@ final class RecentStatistics: Sendable {
     private let configuration: CachePeerConfiguration
     private let hotKeys: HotKeys
     private let redisPorts: RedisPortMonitor
+    let feedRules = FeedRuleTexts()
 
     init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
         self.configuration = configuration
@@ -158,6 +159,12 @@ final class RecentStatistics: Sendable {
         var status = status
         var data = try JSONEncoder().encode(status)
         if data.count > WireLimits.chunkBytes {
+            for index in status.caches.indices {
+                status.caches[index].profile = nil
+            }
+            data = try JSONEncoder().encode(status)
+        }
+        if data.count > WireLimits.chunkBytes {
             status.features = nil
             data = try JSONEncoder().encode(status)
         }
@@ -194,7 +201,8 @@ final class RecentStatistics: Sendable {
                 totals,
                 since: earlierTotals[cache.baseName],
                 failingFor: history.failingSince[cache.baseName].map { time(since: $0) },
-                slowerThanLoaderFor: history.slowerThanLoaderSince[cache.baseName].map { time(since: $0) }
+                slowerThanLoaderFor: history.slowerThanLoaderSince[cache.baseName].map { time(since: $0) },
+                feedRules: feedRules.texts(forCache: cache.baseName)
             )
         }
         let selected = Self.mostRead(caches)

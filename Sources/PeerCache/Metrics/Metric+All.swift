@@ -54,6 +54,16 @@ extension Metric {
         cache("decode_failures_total", "Stored values that the codec could not decode", .decodeFailures),
         cache("fills_forgotten_total", "Loaded values discarded because of a newer write or removal", .fillsForgotten),
         cache("values_too_large_total", "Loaded values too large to store", .valuesTooLarge),
+        Metric(
+            name: "uncached_loads_total",
+            kind: .counter,
+            help: "Loader calls on this peer whose results could not be cached, by reason",
+            label: "reason",
+            source: .caches([
+                ("nil", .uncachedNils), ("too_many_tags", .uncachedForTags), ("too_large", .uncachedForSize),
+                ("not_stored", .uncachedByRequest),
+            ])
+        ),
         cache("expired_hits_total", "Reads served a stale value because the loader failed or was slow", .expiredHits),
         Metric(
             name: "tier_reads_total",

@@ -16,7 +16,9 @@ extension AdminPage {
 
         let hotKeys = status.hotKeys.filter { $0.cache == name }.prefix(Self.hotKeysOfCacheShown)
         let main: HTML = """
+            \(cache.lowHitRatioFinding.map(HTML.finding) ?? .none)
             \(summary(of: cache))
+            \(setUp(ofCache: name))
             \(latencies(of: cache))
             \(tableByPeer(of: cache))
             \(Self.hotKeysTable(Array(hotKeys), title: "Most read keys"))
@@ -38,6 +40,37 @@ extension AdminPage {
             <dt>Evictions</dt><dd>\(NumberFormat.rate(cache.evictions))</dd>
             <dt>Size</dt><dd>\(size), including replicas</dd></dl></section>
             """
+    }
+
+    // MARK: Set-up
+
+    /// Shows the cache's kind, options and feed rules. If the peers disagree, each variant names its peers.
+    private func setUp(ofCache name: String) -> HTML {
+        var variants: [(profile: CacheProfile, members: [ClusterStatus.Member])] = []
+        for member in status.members {
+            guard let profile = member.reported?.caches.first(where: { $0.name == name })?.profile else { continue }
+            if let index = variants.firstIndex(where: { $0.profile == profile }) {
+                variants[index].members.append(member)
+            } else {
+                variants.append((profile, [member]))
+            }
+        }
+
+        let sections = variants.map { profile, members -> HTML in
+            let peers: HTML = " <small>on \(Finding.list(members))</small>"
+            return "<section><h2>Set-up\(peers.only(if: variants.count > 1))</h2>\(fields(of: profile).html)</section>"
+        }
+        return .joined(sections, separator: .none)
+    }
+
+    private func fields(of profile: CacheProfile) -> FieldList {
+        let options = profile.options.map { option -> HTML in "<code>\(option)</code>" }
+        let rules = profile.feedRules.map { rule -> HTML in "\(rule)" }
+        var fields = FieldList()
+        fields.add("Kind", text: profile.kind)
+        fields.add("Options", .joined(options, separator: "<br>"))
+        fields.add("Feed rules", rules.isEmpty ? "none" : .joined(rules, separator: "<br>"))
+        return fields
     }
 
     // MARK: Latencies

@@ -53,13 +53,18 @@ extension AdminPage {
         let loadTime: HTML = "<td class=\"wide\">\(cache.loadTimeText(quantile: 0.99))</td>"
         return """
             <tr><td>\(HTML.cacheLink(cache.name))</td><td>\(NumberFormat.rate(cache.readCount))</td>
-            <td>\(HTML.readSourcesBar(cache))<span class="share">\(cache.hitRatioText)</span></td>
+            <td>\(HTML.readSourcesBar(cache))<span class="share">\(cache.hitRatioText)</span>\(missCause(of: cache))</td>
             \(loadsCell(for: cache).only(if: showsLoads))\
             <td class="wide">\(NumberFormat.rate(cache.writes))</td><td>\(NumberFormat.rate(cache.evictions))</td>
             <td class="wide">\(cache.readTimeText(quantile: 0.5))</td>
             <td>\(cache.readTimeText(quantile: 0.99))</td>\(loadTime.only(if: showsLoads))
             <td class="wide">\(NumberFormat.count(cache.entries))</td><td>\(NumberFormat.bytes(cache.bytes))</td></tr>
             """
+    }
+
+    private func missCause(of cache: CacheTotals) -> HTML {
+        guard let cause = cache.causeOfLowHitRatio else { return .none }
+        return "<br><small>\(cause.summary(hasLoader: cache.hasLoader))</small>"
     }
 
     private func loadsCell(for cache: CacheTotals) -> HTML {

@@ -7,6 +7,8 @@ internal import Foundation
 /// The cache, key format and key that a user entered in the lookup form.
 struct KeyLookupForm: Sendable, Hashable {
     enum Format: String, CaseIterable, Sendable {
+        /// The key is written as the cache's key type parses it.
+        case automatic = "Automatic"
         case text = "Text"
         case integer = "Integer"
         case uuid = "UUID"
@@ -14,13 +16,14 @@ struct KeyLookupForm: Sendable, Hashable {
     }
 
     var cache = ""
-    var format = Format.text
+    var format = Format.automatic
     var key = ""
 
     /// The bytes that `CacheKey` would produce for the key, or nil if the text is not valid in the selected format.
+    /// The automatic format counts as text here, because only the peer knows the cache's key type.
     var bytes: [UInt8]? {
         switch format {
-        case .text:
+        case .automatic, .text:
             Array(key.utf8)
         case .integer:
             integerBytes

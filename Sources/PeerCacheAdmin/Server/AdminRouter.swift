@@ -100,7 +100,7 @@ struct AdminRouter: Sendable {
             let form = request.form
             input = KeyLookupForm(
                 cache: form["cache"] ?? "",
-                format: form["form"].flatMap(KeyLookupForm.Format.init) ?? .text,
+                format: form["form"].flatMap(KeyLookupForm.Format.init) ?? .automatic,
                 key: form["key"] ?? ""
             )
             lookup = await explain(input)
@@ -115,10 +115,13 @@ struct AdminRouter: Sendable {
         guard source.cacheNames.contains(input.cache) else {
             return .failure(.unknownCache)
         }
-        guard let bytes = input.bytes else {
+        guard var bytes = input.bytes else {
             return .failure(KeyLookupError(message: "The key is not valid for the type \"\(input.format.rawValue)\"."))
         }
         do {
+            if input.format == .automatic {
+                bytes = try source.keyBytes(ofText: input.key, in: input.cache)
+            }
             return .success(try await source.report(key: bytes, in: input.cache))
         } catch {
             return .failure(error)

@@ -29,6 +29,9 @@ struct CacheTotals: Sendable {
     /// The audits of the last hour. These are counts, not rates.
     var audit = PeerStatus.Audit(checked: 0, stale: 0, oldestSeconds: 0)
     var isAudited = false
+    var missRates: [MissCause: Double] = [:]
+    /// The number of reads in the last minute. This is a count, not a rate.
+    var recentReadCount: UInt64 = 0
 
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
@@ -59,6 +62,10 @@ struct CacheTotals: Sendable {
         Self.add(cache.loaders, to: &loadHistogram)
         entries += cache.entries
         bytes += cache.bytes
+        recentReadCount &+= cache.readCount
+        for cause in MissCause.allCases {
+            missRates[cause, default: 0] += Double(cache.missCauses?[cause.rawValue] ?? 0) / window
+        }
 
         if cache.hasLoader != false {
             hasLoader = true

@@ -64,6 +64,8 @@ extension PeerStatus.Cache {
         cache.costs = costs?.bounded
         cache.audit = audit?.bounded
         cache.failure = failure?.bounded
+        cache.profile = profile?.bounded
+        cache.missCauses = missCauses?.filter { MissCause(rawValue: $0.key) != nil }.mapValues { PeerStatus.bounded($0) }
         return cache
     }
 }

@@ -184,6 +184,10 @@ package struct PeerStatus: Codable, Sendable {
         package var audit: Audit?
         /// Whether this is a response cache, whose keys have the format of ``PageKey``.
         package var storesPages: Bool?
+        /// This is nil if the peer only hosts the cache.
+        package var profile: CacheProfile?
+        /// The misses by the raw value of their ``MissCause``. Causes that did not occur are left out.
+        package var missCauses: [String: UInt64]?
 
         package init(
             name: String,

@@ -201,11 +201,13 @@ package final class SourceLoader: Sendable {
         )
     }
 
-    /// Chooses the TTL of a value that a caller has loaded. Otherwise, the caller and the key's owner would apply different jitter.
-    package func resolveTTL(of result: inout ErasedLoader.Result, _ key: HashedKey) {
+    /// Completes the result of a loader or a closure that has run in this process.
+    package func complete(_ result: inout ErasedLoader.Result, of key: HashedKey) {
+        // The TTL is chosen here, because the caller and the key's owner would apply different jitter.
         if result.value != nil {
             result.ttl = entries.ttl(result.ttl, key.hash)
         }
+        statistics.recordIfUncached(result)
     }
 
     /// Calls the cache's loader in the current task, and records its inputs.
@@ -229,7 +231,7 @@ package final class SourceLoader: Sendable {
             }
             guard var result = loaded else { return .failed(TooManyLoads()) }
             recorder?.apply(to: &result, of: key, in: inputs, old: old)
-            resolveTTL(of: &result, key)
+            complete(&result, of: key)
             return .loaded(result)
         } catch {
             statistics.recordLoadError(error)

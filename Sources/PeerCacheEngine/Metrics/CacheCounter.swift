@@ -30,6 +30,11 @@ package enum CacheCounter: Int, CaseIterable, Sendable {
     /// Loaded values that were not stored because of a newer write, removal or eviction watermark.
     case fillsForgotten
     case valuesTooLarge
+    /// Loads on this peer whose results could not be cached, by reason.
+    case uncachedNils
+    case uncachedForTags
+    case uncachedForSize
+    case uncachedByRequest
     /// Near-cache hits that were checked against the owner's entry, and those found to be stale.
     case nearSamples
     case nearStale

@@ -101,6 +101,27 @@ package final class CacheStatistics: Sendable {
         metrics.loadDuration.record(ClusterClock.monotonicNow - startedAt)
     }
 
+    /// Counts the result of a load that ran in this process, if it cannot be cached.
+    func recordIfUncached(_ result: ErasedLoader.Result) {
+        guard result.isStored else {
+            counters.add(.uncachedByRequest)
+            return
+        }
+        guard let value = result.value else {
+            if (result.ttl ?? cache.options.absentFor) <= .zero {
+                counters.add(.uncachedNils)
+            }
+            return
+        }
+        if value.bytes.readableBytes > cluster.valueBytesMax {
+            counters.add(.uncachedForSize)
+        } else if result.tags == .tooMany {
+            counters.add(.uncachedForTags)
+        } else if let ttl = result.ttl, ttl <= .zero {
+            counters.add(.uncachedByRequest)
+        }
+    }
+
     func recordLoadError(_ error: any Error) {
         counters.add(.loadErrors)
         metrics.loadError.withLock { $0 = error }

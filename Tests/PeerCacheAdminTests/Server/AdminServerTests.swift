@@ -118,6 +118,28 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func keyIsParsedWithTheKeyTypeOfItsCache() async throws {
+        try await withAdmin(of: 2) { peers, port in
+            func find(_ form: String) async throws -> String {
+                let head = "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)"
+                return try await RawRequest.roundTrip(port, "\(head)\r\n\r\n\(form)")
+            }
+            let id = UUID()
+            try await peers[0].cache("users", key: UUID.self, value: Int.self).set(id, 1)
+            try await peers[1].cache("hosted", key: Int.self, value: Int.self).set(7, 1)
+            let roles = peers[0].cache("roles", key: Int.self, value: Int.self, options: .init(absentFor: .minutes(1))) { _ in nil }
+            _ = try await roles.get(7)
+
+            #expect(try await RawRequest.get(port, "/key").contains("<option selected>Automatic</option>"))
+            #expect(try await find("cache=users&form=Automatic&key=+\(id.uuidString.lowercased())").contains("<dd>cached</dd>"))
+            #expect(try await find("cache=users&key=7").contains("not a valid <code>UUID</code>"))
+            #expect(try await find("cache=users&form=Text&key=\(id)").contains("have the type <code>UUID</code>"))
+            #expect(try await find("cache=roles&key=7").contains("<dd>nil is cached"))
+            #expect(try await find("cache=hosted&key=7").contains("does not know its key type"))
+            #expect(try await find("cache=hosted&form=Integer&key=7").contains("<dd>cached</dd>"))
+        }
+    }
+
     /// With `keysAreSecret`, a key must not appear in the hot key list, in the response to the lookup form or in an error message.
     @Test func secretKeysAppearNowhere() async throws {
         let secret = "8d1f0c3a-session"

@@ -1,0 +1,70 @@
+internal import PeerCacheAdmin
+internal import PeerCacheEngine
+
+/// Describes a cache's kind and options for its admin page.
+extension CacheProfile {
+    /// Returns nil if this peer only hosts the cache, because it then knows only some of the options.
+    init?(_ cache: UntypedCache, feedRules: [String]) {
+        guard !cache.descriptor.types.isHosted, let options = cache.descriptor.options as? CacheOptions else { return nil }
+        var lines = options.lines
+        // Each page has its own time to live.
+        if cache.storesPages {
+            lines.removeFirst()
+        }
+        self.init(kind: Self.text(of: cache.classification), options: lines, feedRules: feedRules)
+    }
+
+    private static func text(of classification: CacheClassification) -> String {
+        switch classification.kind {
+        case .strict:
+            "strict"
+        case .reloadable where classification.isDeclaredReloadable:
+            "reloadable"
+        case .reloadable:
+            "reloadable, because it has loaded a value; no preset declares its kind"
+        case .cacheOnly where classification.isDeclaredCacheOnly:
+            "cache-only"
+        case .cacheOnly:
+            "cache-only until it loads a value; no preset declares its kind"
+        }
+    }
+}
+
+extension CacheOptions {
+    /// The `ttl`, followed by the replication and by every option that differs from its default.
+    fileprivate var lines: [String] {
+        var lines = ["ttl: \(ttl.map(CacheProfile.text(of:)) ?? "none")", "copies: \(copies)"]
+        let defaults = CacheOptions()
+        func add<Value: Equatable>(_ name: String, _ option: KeyPath<CacheOptions, Value>, text: (Value) -> String? = { "\($0)" }) {
+            let value = self[keyPath: option]
+            if value != defaults[keyPath: option], let text = text(value) {
+                lines.append("\(name): \(text)")
+            }
+        }
+
+        add("readFrom", \.readFrom)
+        add("ackedBy", \.ackedBy)
+        add("nearFor", \.nearFor) { $0.map(CacheProfile.text(of:)) }
+        add("nearSampling", \.nearSampling)
+        add("memoryMax", \.memoryMax) { $0.map { "\($0.bytes) bytes" } }
+        add("loadTimeout", \.loadTimeout, text: CacheProfile.text(of:))
+        add("loadsOn", \.loadsOn)
+        add("allowsSecondLoads", \.allowsSecondLoads)
+        add("refreshAt", \.refreshAt) { $0?.description }
+        add("staleFor", \.staleFor, text: CacheProfile.text(of:))
+        add("softTimeout", \.softTimeout) { $0.map(CacheProfile.text(of:)) }
+        add("absentFor", \.absentFor, text: CacheProfile.text(of:))
+        add("ttlJitter", \.ttlJitter)
+        add("sourceLag", \.sourceLagSetting.explicit) { $0.map(CacheProfile.text(of:)) }
+        add("tier", \.tier) { $0?.description }
+        add("acrossRegions", \.acrossRegions)
+        add("sharesObjects", \.sharesObjects)
+        add("keysAreSecret", \.keysAreSecret)
+        add("throwsIfUnreachable", \.throwsIfUnreachable)
+        add("version", \.version) { $0?.description }
+        add("replaces", \.replaces) { $0 }
+        add("dependsOn", \.inputNames) { $0.joined(separator: ", ") }
+        add("audit", \.audit) { $0.schedule.map { "every \(CacheProfile.text(of: $0.interval))" } }
+        return lines
+    }
+}
