@@ -8,6 +8,7 @@ import PeerCache
 ///     get counter… ID, increment counter… ID     `increment` answers with the new value
 ///     get row… ID, invalidate row… ID            a row is loaded from the file $PEERCACHE_DATABASE/KEY
 ///     get price… ID, set price… VALUE ID         prices have one copy, and are read through the near cache
+///     get role… ID, invalidate-tag role… ID      like a row, but nil is cached too, and the key is also the tag
 ///     local-hits CACHE ID                        answers with the number of hits that needed no other peer
 ///     replication ID                             answers `ok PLACEMENT-DIGEST SLOTS-OUT-OF-SYNC`
 struct ApplicationCaches: Sendable {
@@ -16,6 +17,7 @@ struct ApplicationCaches: Sendable {
     private let counters: Cache<String, Int>
     private let rows: Cache<String, String>
     private let prices: Cache<String, String>
+    private let roles: Cache<String, String>
 
     init(_ peer: CachePeer) {
         self.peer = peer
@@ -26,6 +28,10 @@ struct ApplicationCaches: Sendable {
         let database = ProcessInfo.processInfo.environment["PEERCACHE_DATABASE"]
         rows = peer.cache("rows", key: String.self, value: String.self) { key in
             try database.map { try String(contentsOfFile: "\($0)/\(key)", encoding: .utf8) }
+        }
+        roles = peer.cache("roles", key: String.self, value: String.self, options: .init(absentFor: .seconds(600))) { key, _ in
+            let role = database.flatMap { try? String(contentsOfFile: "\($0)/\(key)", encoding: .utf8) }
+            return Loaded(role, tags: [key])
         }
     }
 
@@ -42,6 +48,10 @@ struct ApplicationCaches: Sendable {
             return answer(for: try await rows.get(key))
         case ("get", 3) where key.hasPrefix("price"):
             return answer(for: try await prices.get(key))
+        case ("get", 3) where key.hasPrefix("role"):
+            return answer(for: try await roles.get(key))
+        case ("invalidate-tag", 3) where key.hasPrefix("role"):
+            await roles.invalidate(tagged: key)
         case ("set", 4) where key.hasPrefix("price"):
             try await prices.set(key, words[2])
         case ("set", 4) where key.hasPrefix("session"):

@@ -42,6 +42,40 @@ struct TagUpgradeTests {
         }
     }
 
+    /// The released revision caches nil without its tags. Such absences must not outlive their tags once the deploy has ended.
+    @Test func tagsRemoveAbsencesThatReleasedPeersHaveHandedOff() async throws {
+        try await UpgradeCluster.run([.released, .released, .released]) { cluster in
+            let keys = (0..<24).map { "role\($0)" }
+            await cluster.expectAll(keys, ["miss"])
+            for released in cluster.members {
+                try await cluster.start(.current)
+                try await cluster.stop(released)
+            }
+            try await grantRoles(keys, in: cluster)
+        }
+    }
+
+    /// The keys' owners and replicas run either revision.
+    @Test func releasedPeersDoNotStoreTheTaggedAbsencesOfCurrentOnes() async throws {
+        try await UpgradeCluster.run { cluster in
+            let keys = (0..<24).map { "role\($0)" }
+            let current = cluster.members[1]
+            for key in keys {
+                #expect(await current.execute("get \(key)") == ["miss"])
+            }
+            try await cluster.stop(cluster.members[3])
+            try await grantRoles(keys, in: cluster)
+        }
+    }
+
+    private func grantRoles(_ keys: [String], in cluster: UpgradeCluster) async throws {
+        try cluster.writeToDatabase(keys, "editor")
+        for key in keys {
+            #expect(await cluster.members[0].execute("invalidate-tag \(key)") == ["ok"])
+        }
+        await cluster.expectAll(keys, ["ok", "editor"])
+    }
+
     /// Lets values expire, so that transfer batches carry watermarks.
     private func raiseWatermarks(through writer: MemberProcess) async throws {
         for number in 0..<50 {
