@@ -4,7 +4,7 @@ public import PeerCacheEngine
 ///
 /// Create one with `cache(_:key:value:)` on ``CachePeer``. The handle is cheap to copy and safe to use from any task. A read tries this
 /// process's near cache first, then the key's owner, which is at most one request away. On a miss, the first reader's instance runs the
-/// loader once for all waiting callers.
+/// loader, and all waiting callers share its result.
 public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     package let untyped: UntypedCache
     @usableFromInline let codec: ValueCodec<Value>
