@@ -111,12 +111,13 @@ public struct SessionStore: Sendable {
             return
         }
         try await withKeys(for: id) { keys in
-            guard let keys = try await keysForNewSession(keys, ttl: ttl) else { return }
-            let occupiedKey = try await occupiedAlternate(of: keys)
-            try await cache.set(keys.hashed, json, ttl: ttl)
+            guard let newKeys = try await keysForNewSession(keys, ttl: ttl) else { return }
+            let occupiedKey = try await occupiedAlternate(of: newKeys)
+            try await cache.set(newKeys.hashed, json, ttl: ttl)
             if let occupiedKey {
                 try await cache.remove(occupiedKey)
             }
+            _ = try await undoWriteIfLoggedOut(keys)
         }
     }
 
@@ -125,10 +126,20 @@ public struct SessionStore: Sendable {
     public func setIfAbsent(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws -> Bool {
         let json = try StoredJSON.encode(value)
         return try await withKeys(for: id) { keys in
-            guard let keys = try await keysForNewSession(keys, ttl: ttl) else { return false }
-            guard try await occupiedAlternate(of: keys) == nil else { return false }
-            return try await cache.setIfAbsent(keys.hashed, json, ttl: ttl)
+            guard let newKeys = try await keysForNewSession(keys, ttl: ttl) else { return false }
+            guard try await occupiedAlternate(of: newKeys) == nil else { return false }
+            guard try await cache.setIfAbsent(newKeys.hashed, json, ttl: ttl) else { return false }
+            return try await !undoWriteIfLoggedOut(keys)
         }
+    }
+
+    /// Removes a session that was just stored under a login's ID, if a logout has overtaken the write. Returns whether it has.
+    ///
+    /// A logout stores its marker first, so either this finds the marker, or the logout's removal follows the write.
+    private func undoWriteIfLoggedOut(_ keys: SessionKeys) async throws -> Bool {
+        guard keys.ticket != nil, try await read(keys.removalMarker) != nil else { return false }
+        try await removeSession(keys)
+        return true
     }
 
     /// Returns where to store a session under an ID that a framework has passed, or nil if the ID belongs to a login that was logged out.
@@ -250,11 +261,12 @@ public struct SessionStore: Sendable {
             }
             // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
             guard try await read(keys.removalMarker) == nil else { return }
-            guard let keys = try await keysForNewSession(keys, ttl: nil) else { return }
-            try await cache.change(keys.hashed) { entry in
+            guard let newKeys = try await keysForNewSession(keys, ttl: nil) else { return }
+            try await cache.change(newKeys.hashed) { entry in
                 let change: ByteCache.Change = entry == nil ? .store(json, ttl: nil) : .replace(json)
                 return (change, ())
             }
+            _ = try await undoWriteIfLoggedOut(keys)
         }
     }
 
@@ -274,12 +286,28 @@ public struct SessionStore: Sendable {
     /// Instances of releases without this method still accept these sessions until they expire. If this throws, retry it.
     public func logOutEverywhere(user: String) async throws {
         try await withDeadline {
+            guard let ticket = try await logins.currentTicket(of: user) else {
+                // A replica or the tier may still have a record that the read has not found.
+                try await logins.revokeTickets(of: user)
+                return
+            }
             do {
-                try await Deadline.limit(to: markerDeadline) { try await logins.recordRevocation(for: user) }
+                try await Deadline.limit(to: markerDeadline) { try await logins.recordRevocation(of: ticket) }
             } catch {
-                markerFailureLog.warn(of: error, in: cache)
+                // The logout must not wait for the list. A repeated call would not find the generation any more, so retry here.
+                try await logins.revokeTickets(of: user)
+                await retryListing(ticket)
+                return
             }
             try await logins.revokeTickets(of: user)
+        }
+    }
+
+    private func retryListing(_ ticket: LoginTicket) async {
+        do {
+            try await logins.recordRevocation(of: ticket)
+        } catch {
+            markerFailureLog.warn(of: error, in: cache)
         }
     }
 

@@ -57,13 +57,18 @@ struct UserLogins: Sendable {
         try await cache.remove(Self.key(for: LoginTicket.hash(of: user)))
     }
 
-    /// Lists the user's current generation as revoked, if there is one. Call this before ``revokeTickets(of:)``.
-    func recordRevocation(for user: String) async throws {
+    /// Returns a ticket of the user's current generation, if there is one.
+    func currentTicket(of user: String) async throws -> LoginTicket? {
         let userHash = LoginTicket.hash(of: user)
-        guard let record = try await cache.get(Self.key(for: userHash), othersMayLoad: false) else { return }
-        try await cache.change(Self.revocationsKey(for: userHash)) { list in
+        guard let record = try await cache.get(Self.key(for: userHash), othersMayLoad: false) else { return nil }
+        return LoginTicket(userHash: userHash, generation: Array(record.value.readableBytesView))
+    }
+
+    /// Lists a ticket's generation as revoked.
+    func recordRevocation(of ticket: LoginTicket) async throws {
+        try await cache.change(Self.revocationsKey(for: ticket.userHash)) { list in
             let earlier = list.map { Array($0.value.readableBytesView) } ?? []
-            let generations = earlier + record.value.readableBytesView
+            let generations = earlier + ticket.generation
             let latest = generations.suffix(Self.revocationCountMax * LoginTicket.fieldLength)
             return (.store(ByteBuffer(bytes: latest), ttl: Self.revocationsTTL), ())
         }
@@ -101,11 +106,11 @@ struct UserLogins: Sendable {
         return needed + min(needed, Self.marginMax)
     }
 
-    private static func key(for userHash: [UInt8]) -> [UInt8] {
+    static func key(for userHash: [UInt8]) -> [UInt8] {
         [keyPrefix] + userHash
     }
 
-    private static func revocationsKey(for userHash: [UInt8]) -> [UInt8] {
+    static func revocationsKey(for userHash: [UInt8]) -> [UInt8] {
         [revocationsKeyPrefix] + userHash
     }
 }
