@@ -82,7 +82,7 @@ package final class CacheClassification: Sendable {
         case .reloadable:
             .allValues
         // Values from the tier count as loaded, and without a loader they may be the last copies.
-        case .cacheOnly where !hasLoader:
+        case .cacheOnly where failsClosed:
             nil
         default:
             .loadedValues

@@ -89,6 +89,18 @@ import Testing
         }
     }
 
+    @Test func hostingPeerDropsTheSameValuesAsTheApplication() async throws {
+        try await withTestCluster(2) { cluster in
+            _ = cluster.peers[0].cache("seeded", key: Int.self, value: Int.self, options: .cacheOnly()) { $0 }
+            _ = cluster.peers[0].cache("written", key: Int.self, value: Int.self, options: .cacheOnly())
+            try await eventually("the caches are hosted") { cluster.peers[1].engine.caches["written"] != nil }
+            for peer in cluster.peers {
+                #expect(peer.engine.caches["seeded"]?.classification.dropScope == .loadedValues)
+                #expect(peer.engine.caches["written"]?.classification.dropScope == nil)
+            }
+        }
+    }
+
     @Test func reloadableCacheCannotBecomeStrictByItsNumbers() async throws {
         var options = CacheOptions.reloadable(ttl: .hours(1))
         options.ackedBy = 2
