@@ -159,7 +159,7 @@ package final class LeaseHolder: Sendable {
         // If the owner may not have received the outcome, also abandon the lease, so that other readers stop waiting. This is safe
         // because the owner ignores a second outcome for the same lease.
         let message = endLeaseMessage(outcome, of: lease, key)
-        switch await cluster.call(owner, message, timeout: cluster.defaultTimeout, waiting: .unlessSick) {
+        switch await cluster.call(owner, message, timeout: cluster.defaultTimeout, waiting: cache.loadWaitPolicy) {
         case .accepted(var found, _, let nearNumber):
             found.isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
             return Receipt(isAcknowledged: true, accepted: found, derivedTTLMax: found.ttl)

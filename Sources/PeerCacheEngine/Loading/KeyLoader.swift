@@ -38,9 +38,10 @@ package final class KeyLoader: Sendable {
     /// - Parameter intent: Its undecodable stamp is ignored. Use ``joinReplacement(of:_:intent:waiter:)`` to replace such a value.
     /// - Returns: An ID that the caller can use to stop waiting.
     package func joinLoad(_ key: HashedKey, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
-        let known = intent.known
         statistics.sampleForAudit(key.hash)
-        entries.dropAbsence(of: key, below: known)
+        entries.dropAbsence(of: key, below: intent.known)
+        // A reader's stamp can stem from the removal of another key's tag. That is no reason to repeat work that must not be repeated.
+        let known = cache.options.allowsSecondLoads || cache.isStrict ? intent.known : .zero
         var miss = fences.missCheckingTags { tagFence in self.miss(key, known: max(known, tagFence)) }
         miss.runner = intent.runner
         guard cache.keepsOldResults(for: miss.runner) else {

@@ -21,7 +21,8 @@ import Testing
 
         let cluster: TestCluster
         let key: Int
-        private let caches: [Cache<Int, String>]
+        private let otherKey: Int
+        let caches: [Cache<Int, String>]
         private let calls = Lock(Calls())
 
         var callCount: Int { calls.withLock { $0.total } }
@@ -39,6 +40,7 @@ import Testing
             let routing = cluster.peers[3].cluster.routing
             let keys = (0..<1_000).filter { routing.isOwned(descriptor.hash($0.keyBytes)) }
             key = keys[0]
+            otherKey = keys[10]
             // The owner learns that loads are usually fast.
             for other in keys.dropFirst().prefix(9) {
                 _ = try await caches[other % 3].getOrLoad(other) { "token" }
@@ -57,6 +59,10 @@ import Testing
                 }
                 return await group.reduce(into: []) { $0.append($1) }
             }
+        }
+
+        func readAnotherKeyOfTheOwner() async throws -> String? {
+            try await caches[0].getOrLoad(otherKey) { "token" }
         }
 
         private func refresh(taking duration: Duration, failures: Int) async throws -> String {
@@ -96,6 +102,36 @@ import Testing
             let tokens = try await Tokens(cluster)
             let results = await tokens.readEverywhere(taking: .seconds(6))
             #expect(results == [nil, nil, "token"])
+            #expect(tokens.callCount == 1)
+        }
+    }
+
+    @Test func resultWaitsForAnOwnerThatIsSlowWhenTheLoadEnds() async throws {
+        try await withTestCluster(4) { cluster in
+            let tokens = try await Tokens(cluster)
+            let owner = cluster.peers[3]
+            async let results = tokens.readEverywhere(taking: .milliseconds(700))
+            try await ClusterClock.sleep(for: .milliseconds(100))
+            try await cluster.pause(owner)
+            // A request of the holder shows it that the owner is slow.
+            async let other = tokens.readAnotherKeyOfTheOwner()
+            try await ClusterClock.sleep(for: .milliseconds(800))
+            try await cluster.resume(owner)
+            #expect(await results == ["token", "token", "token"])
+            #expect(try await other == "token")
+            #expect(tokens.callCount == 1)
+        }
+    }
+
+    @Test func pendingRemovalOfAnotherTagRepeatsNothing() async throws {
+        try await withTestCluster(4) { cluster in
+            let tokens = try await Tokens(cluster)
+            async let first = tokens.readEverywhere(taking: .seconds(1))
+            try await ClusterClock.sleep(for: .milliseconds(100))
+            let untyped = tokens.caches[0].untyped
+            untyped.bulkRemover.queueRemoval(of: [untyped.descriptor.tagNames.hash("another user")])
+            #expect(await tokens.readEverywhere(taking: .seconds(1)) == ["token", "token", "token"])
+            #expect(await first == ["token", "token", "token"])
             #expect(tokens.callCount == 1)
         }
     }
