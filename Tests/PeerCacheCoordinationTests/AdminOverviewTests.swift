@@ -132,6 +132,24 @@ import Testing
         }
     }
 
+    @Test func cachePageShowsTheRulesOfItsFeed() async throws {
+        try await withCluster(of: 2) { peers in
+            _ = peers[1].cache("users", key: Int.self, value: Int.self)
+            let triggers = ChangeFeed.Triggers.sqlite([
+                .key(table: "users", column: "id", cache: "users").watching(["name"]),
+                .tag(table: "roles", column: "user_id", prefix: "user:", cache: "users"),
+                .all(table: "products", cache: "products"),
+            ])
+            _ = peers[1].changeFeed("database", triggers: triggers) { _ in [] }
+
+            let page = AdminPage(await peers[0].clusterStatus(), now: "")
+            let text = try #require(page.cache(name: "users")?.main.text)
+            #expect(text.contains("A change to users (name) invalidates the key in the column id"))
+            #expect(text.contains("A change to roles invalidates the tag user:&lt;user_id&gt;"))
+            #expect(!text.contains("products"))
+        }
+    }
+
     @Test func feedShowsThatAFailedTriggerClearsACache() async throws {
         try await withCluster(of: 2) { peers in
             let table = ChangeTable()

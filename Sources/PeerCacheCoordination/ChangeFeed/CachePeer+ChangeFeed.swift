@@ -19,6 +19,7 @@ extension CachePeer {
     ) -> ChangeFeed {
         let database = FeedDatabase(statements: triggers.statements, execute: execute)
         let isValid = validate("change feed", named: name, problem: triggers.problem ?? options.problem)
+        showFeedRules(triggers.statements.rules.map { (cache: $0.target.cache, text: $0.adminText) }, ofFeed: name)
         let queries = FeedTable.Queries(fetch: database.rows, delete: database.delete, hasRows: database.hasRows)
         return makeFeed(name, options: isValid ? options : .init(), checking: isValid ? database : nil, queries: queries)
     }
