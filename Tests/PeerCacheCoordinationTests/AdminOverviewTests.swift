@@ -144,7 +144,7 @@ import Testing
 
             let page = AdminPage(await peers[0].clusterStatus(), now: "")
             let text = try #require(page.cache(name: "users")?.main.text)
-            #expect(text.contains("A change to users (name) invalidates the key in the column id"))
+            #expect(text.contains("A change to name in users invalidates the key in its id column"))
             #expect(text.contains("A change to roles invalidates the tag user:&lt;user_id&gt;"))
             #expect(!text.contains("products"))
         }

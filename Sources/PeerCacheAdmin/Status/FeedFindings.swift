@@ -71,7 +71,7 @@ extension ClusterStatus {
     private func databaseMismatch(of feed: FeedTotals) -> Finding {
         .wrong(
             title: "Change feed \(feed.name) reads different databases",
-            detail: "The holder uses another database than \(NumberFormat.count(feed.mismatchedInstances, "instance", "instances")).",
+            detail: "The database of \(NumberFormat.count(feed.mismatchedInstances, "instance", "instances")) differs from the holder's.",
             remedy: "Give all instances the same database, or give each database its own cluster. Their logs name both databases."
         )
     }

@@ -194,7 +194,7 @@ def broken_triggers(service: Service) -> None:
     trigger = service.database.execute("SELECT tgname FROM pg_trigger WHERE tgrelid = 'products'::regclass")[0]
     faults = [
         (f"DROP TRIGGER {trigger} ON products", 1, "a trigger is missing", service.migration_sql),
-        ("ALTER TABLE products RENAME code TO other", 1, "the column does not exist", "ALTER TABLE products RENAME other TO code"),
+        ("ALTER TABLE products RENAME code TO other", 1, "a column of the rule", "ALTER TABLE products RENAME other TO code"),
         ("ALTER TABLE products DISABLE TRIGGER USER", PRODUCT_RULES, "a trigger is disabled", "ALTER TABLE products ENABLE TRIGGER USER"),
     ]
     for fault, count, text, repair in faults:

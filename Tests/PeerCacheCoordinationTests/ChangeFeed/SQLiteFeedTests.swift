@@ -86,7 +86,7 @@ import Testing
 
             try database.execute("ALTER TABLE users RENAME score TO points")
             try await ClusterClock.sleep(for: .seconds(11))
-            #expect(feed.status.triggerProblems.first?.contains("the column does not exist") == true)
+            #expect(feed.status.triggerProblems.first?.contains("a column of the rule does not exist") == true)
         }
         #expect(throws: SQLite.Failure.self) { try database.execute(all: triggers.migration()) }
     }
@@ -175,7 +175,7 @@ import Testing
         try await withFeed(.sqlite([unknownColumn, unknownCache, .all(table: "typo", cache: "items")])) { feed in
             let problems = feed.status.triggerProblems
             try #require(problems.count == 3)
-            #expect(problems[0].contains("the column does not exist"))
+            #expect(problems[0].contains("a column of the rule does not exist"))
             #expect(problems[1].contains("has not registered the cache"))
             #expect(problems[2].contains("the table does not exist"))
         }

@@ -55,7 +55,8 @@ extension ChangeFeed {
         /// Identifies the rule in messages.
         var summary: String {
             let source = [schema, table, column].compactMap(\.self).joined(separator: ".")
-            return "\(source) for cache \(target.cache)"
+            let watched = watchedColumns.map { " (watching \($0.joined(separator: ", ")))" } ?? ""
+            return "\(source)\(watched) for cache \(target.cache)"
         }
 
         var fields: [String?] { [feedSchema, schema, table, column, prefix, target.cache] + (watchedColumns ?? []) }

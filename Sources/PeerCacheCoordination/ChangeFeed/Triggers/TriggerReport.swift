@@ -13,7 +13,7 @@ struct TriggerReport: Decodable, Sendable {
             case .missingTable:
                 "the table does not exist; correct the rule, and run the migration"
             case .missingColumn:
-                "the column does not exist; correct the rule, and run the migration"
+                "a column of the rule does not exist; correct the rule, and run the migration"
             case .virtualColumn:
                 "a trigger cannot read a virtual generated column; declare the column as STORED"
             case .missingTrigger:
