@@ -90,7 +90,7 @@ private struct PeerAdminSource: AdminDataSource {
         let withoutSpaces = text.filter { !$0.isWhitespace }
         guard let bytes = keyType.keyBytes(ofText: text) ?? keyType.keyBytes(ofText: withoutSpaces) else {
             throw KeyLookupError(
-                message: "The key is not a valid `\(keyType)`. Correct it, or choose a key type. A custom type needs `init?(keyText:)`."
+                message: "The key is not a valid `\(keyType)`. For a type of your own, add `init?(keyText:)`, or enter the key's bytes."
             )
         }
         return bytes
@@ -99,7 +99,7 @@ private struct PeerAdminSource: AdminDataSource {
     func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
         let cache = try cache(named: name)
         if let keyType = keyType(of: cache), key.withUnsafeBytes({ keyType.init(keyBytes: $0) }) == nil {
-            throw KeyLookupError(message: "The cache's keys have the type `\(keyType)`. Choose the key type “Automatic”.")
+            throw KeyLookupError(message: "The cache's keys have the type `\(keyType)`. Choose the key type \"Automatic\".")
         }
         let bytes = cache.storesPages ? PageKey.bytes(ofTyped: key) : key
         guard bytes.count <= WireLimits.keyBytesMax else {

@@ -31,9 +31,9 @@ extension CacheProfile {
 }
 
 extension CacheOptions {
-    /// The `ttl`, followed by the replication and by every option that differs from its default.
+    /// The `ttl`, followed by every option that differs from its default.
     fileprivate var lines: [String] {
-        var lines = ["ttl: \(ttl.map(CacheProfile.text(of:)) ?? "none")", "copies: \(copies)"]
+        var lines = ["ttl: \(ttl.map(CacheProfile.text(of:)) ?? "none")"]
         let defaults = CacheOptions()
         func add<Value: Equatable>(_ name: String, _ option: KeyPath<CacheOptions, Value>, text: (Value) -> String? = { "\($0)" }) {
             let value = self[keyPath: option]
@@ -42,6 +42,7 @@ extension CacheOptions {
             }
         }
 
+        add("copies", \.copies)
         add("readFrom", \.readFrom)
         add("ackedBy", \.ackedBy)
         add("nearFor", \.nearFor) { $0.map(CacheProfile.text(of:)) }

@@ -9,6 +9,7 @@ struct CacheSample: Sendable {
     var ownHits: UInt64
     var peerHits: UInt64
     var misses: UInt64
+    var nilHits: UInt64
     var loads: UInt64
     var loadErrors: UInt64
     var loadsRefused: UInt64
@@ -36,6 +37,7 @@ struct CacheSample: Sendable {
         sets = counters.value(.sets)
         removes = counters.value(.removes)
         misses = counters.misses
+        nilHits = counters.value(.nilHits)
         evictions = cache.statistics.evictions
         for cause in MissCause.allCases {
             missCauses[cause] = cause.counters.reduce(0) { $0 &+ counters.value($1) }
@@ -58,6 +60,7 @@ struct CacheSample: Sendable {
         delta.ownHits &-= before.ownHits
         delta.peerHits &-= before.peerHits
         delta.misses &-= before.misses
+        delta.nilHits &-= before.nilHits
         delta.loads &-= before.loads
         delta.loadErrors &-= before.loadErrors
         delta.loadsRefused &-= before.loadsRefused

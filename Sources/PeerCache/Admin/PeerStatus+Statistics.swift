@@ -63,6 +63,7 @@ extension PeerStatus.Cache {
             hasLoader: hasLoader
         )
         storesPages = cache.storesPages
+        nilHits = delta.nilHits
         profile = CacheProfile(cache, feedRules: feedRules)
         let occurring = delta.missCauses.filter { $0.value > 0 }
         missCauses = Dictionary(uniqueKeysWithValues: occurring.map { ($0.key.rawValue, $0.value) })

@@ -64,6 +64,7 @@ extension Metric {
                 ("not_stored", .uncachedByRequest),
             ])
         ),
+        cache("nil_hits_total", "Reads that this peer answered with a cached nil; their readers count them as misses", .nilHits),
         cache("expired_hits_total", "Reads served a stale value because the loader failed or was slow", .expiredHits),
         Metric(
             name: "tier_reads_total",

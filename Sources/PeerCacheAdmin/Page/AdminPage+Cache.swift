@@ -31,7 +31,8 @@ extension AdminPage {
         if cache.isStrict {
             replication += ", strict"
         }
-        let loads: HTML = "<dt>Loads</dt><dd>\(NumberFormat.rate(cache.loads)), \(cache.loadErrorRatioText) of them failed</dd>"
+        let failures = cache.loads > 0 ? ", \(cache.loadErrorRatioText) of them failed" : ""
+        let loads: HTML = "<dt>Loads</dt><dd>\(NumberFormat.rate(cache.loads))\(failures)</dd>"
         let size = "\(NumberFormat.count(cache.entries, "entry", "entries")), \(NumberFormat.bytes(cache.bytes))"
         return """
             <section><h2>\(HTML.name(cache.name)) <small>\(replication)</small></h2>

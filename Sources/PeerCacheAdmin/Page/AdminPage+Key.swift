@@ -49,7 +49,7 @@ extension AdminPage {
         }
         fields.add("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process")
         if let source = report.lastRead {
-            fields.add("Last read here", text: source.displayText)
+            fields.add("Last read that missed the near cache", text: source.displayText)
         }
         fields.add("Slot", "\(report.slot) of \(Slot.count)")
 

@@ -10,6 +10,8 @@ struct CacheTotals: Sendable {
     var own = 0.0
     var peer = 0.0
     var misses = 0.0
+    /// The misses that were answered with a cached nil.
+    var nilHits = 0.0
     var loads = 0.0
     var loadErrors = 0.0
     var refused = 0.0
@@ -36,13 +38,13 @@ struct CacheTotals: Sendable {
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
-    /// The estimated rate of reads that found a cached value. Both `misses` and `loads` can undercount the real misses, so the larger is
-    /// used. `misses` omits reads whose value was loaded by another peer. `loads` omits misses in a cache without a loader.
+    /// The estimated rate of reads that found a cached value or nil. Both `misses` and `loads` can undercount the real misses, so the
+    /// larger is used. `misses` omits reads whose value was loaded by another peer. `loads` omits misses without a loader.
     var hits: Double {
         if let summedHits {
             return summedHits
         }
-        return max(0, readCount - max(loads, misses))
+        return max(0, readCount - max(loads, misses - nilHits))
     }
     /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?
@@ -53,6 +55,7 @@ struct CacheTotals: Sendable {
         own += Double(cache.own) / window
         peer += Double(cache.peer) / window
         misses += Double(cache.misses) / window
+        nilHits += Double(cache.nilHits ?? 0) / window
         loads += Double(cache.loads) / window
         loadErrors += Double(cache.loadErrors) / window
         refused += Double(cache.refused) / window

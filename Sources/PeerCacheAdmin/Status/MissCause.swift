@@ -1,3 +1,5 @@
+internal import PeerCacheStore
+
 /// A reason for a low hit ratio. The raw values are keys in the JSON of ``PeerStatus``.
 package enum MissCause: String, CaseIterable, Sendable {
     case uncachedNil
@@ -45,7 +47,7 @@ package enum MissCause: String, CaseIterable, Sendable {
         case .uncachedNil:
             "Set `absentFor`, so that a missing row is remembered. A nil that was built from other caches is never cached."
         case .tooManyTags:
-            "Replace some of the tags with a common tag, such as that of the parent row."
+            "A value can have \(ValueTags.countMax) tags. Replace some of them with a common tag, such as that of the parent row."
         case .tooLarge:
             "Split the values, or compress them with a codec. The peers' logs name the limit."
         case .notStored:
@@ -79,7 +81,7 @@ extension CacheTotals {
         guard recentReadCount >= Self.explainedReadsMin, hits < Self.lowHitRatio * readCount else { return nil }
         var rates = missRates
         let unstoredRate = MissCause.unstoredLoads.reduce(0) { $0 + rates[$1, default: 0] }
-        rates[.newKey, default: 0] -= unstoredRate
+        rates[.newKey, default: 0] -= unstoredRate + nilHits
 
         let occurring = MissCause.allCases.filter { rates[$0, default: 0] > 0 }
         return occurring.max { rates[$0, default: 0] < rates[$1, default: 0] }

@@ -61,6 +61,7 @@ extension PeerStatus.Cache {
         cache.entries = PeerStatus.bounded(entries)
         cache.bytes = PeerStatus.bounded(bytes)
         cache.evictions = evictions.map(PeerStatus.bounded)
+        cache.nilHits = nilHits.map(PeerStatus.bounded)
         cache.costs = costs?.bounded
         cache.audit = audit?.bounded
         cache.failure = failure?.bounded

@@ -184,6 +184,8 @@ package struct PeerStatus: Codable, Sendable {
         package var audit: Audit?
         /// Whether this is a response cache, whose keys have the format of ``PageKey``.
         package var storesPages: Bool?
+        /// The reads that the peer has answered with a cached nil. The peers of their readers count them in `misses`.
+        package var nilHits: UInt64?
         /// This is nil if the peer only hosts the cache.
         package var profile: CacheProfile?
         /// The misses by the raw value of their ``MissCause``. Causes that did not occur are left out.

@@ -52,6 +52,9 @@ package final class KeyLoader: Sendable {
         if let fallback = cachedFallback(key, known: known) {
             // A cached absence or a fresh value needs no load. The code below handles an expired value.
             guard fallback.isUnstoredValue else {
+                if case .absent = fallback {
+                    statistics.counters.add(.nilHits)
+                }
                 waiter(fallback)
                 return .noWaiter
             }

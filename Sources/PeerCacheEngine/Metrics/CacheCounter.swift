@@ -38,6 +38,8 @@ package enum CacheCounter: Int, CaseIterable, Sendable {
     /// Near-cache hits that were checked against the owner's entry, and those found to be stale.
     case nearSamples
     case nearStale
+    /// Reads that this peer answered with a cached nil, as the owner. Their readers count them as misses.
+    case nilHits
     /// Reads that returned an expired value because the loader failed or was slow.
     case expiredHits
     /// Hits and misses in the tier, which is read when no peer has the key.

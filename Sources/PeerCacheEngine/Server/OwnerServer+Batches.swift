@@ -58,6 +58,7 @@ extension OwnerServer {
                 break  // The caller will retry this key individually.
             case .needsLoad where callerCanLoad:
                 if cache.mayServeStale, entries.cachedAbsenceTTL(HashedKey(bytes: Array(bytes), hash: key.hash)) != nil {
+                    statistics.counters.add(.nilHits)
                     items.append(absent: index)
                 } else {
                     items.append(unloaded: index)

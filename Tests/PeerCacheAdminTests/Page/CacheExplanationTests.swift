@@ -61,6 +61,25 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true]) func cachedNilCountsAsAHit(readsMany: Bool) async throws {
+        try await withCluster(of: 2) { peers in
+            let options = CacheOptions(absentFor: .minutes(1))
+            let caches = peers.map { $0.cache("rows", key: Int.self, value: Int.self, options: options) { _ in nil } }
+            for _ in 0..<10 {
+                if readsMany {
+                    _ = try await caches[0].getMany(0..<10)
+                    continue
+                }
+                for number in 0..<10 {
+                    _ = try await caches[0].get(number)
+                }
+            }
+            let totals = try #require(await page(of: peers[0]).caches.first)
+            #expect(totals.hits > 0.8 * totals.readCount)
+            #expect(totals.causeOfLowHitRatio == nil)
+        }
+    }
+
     @Test func cachePageShowsKindOptionsAndFeedRulesOfEachRelease() async throws {
         try await withCluster(of: 3) { peers in
             var options = CacheOptions.reloadable(ttl: .minutes(90))
