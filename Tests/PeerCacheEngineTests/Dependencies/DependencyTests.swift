@@ -560,6 +560,7 @@ import PeerCacheTestTraits
             let lists = cluster.peers[0].cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [products[0]]))
             try await cluster.settle()
             _ = try await lists.getOrLoad(1) { try await products[0].get(1) }
+            try await eventually("the list's cache is hosted") { cluster.peers[1].engine.caches["lists"] != nil }
             // This graph stands for a peer that has written a product and receives the announcement only afterwards.
             let late = DependencyGraph(cluster: cluster.peers[1].cluster, caches: cluster.peers[1].engine.caches)
             #expect(!late.node("products").noteChange())
