@@ -1,4 +1,4 @@
-# Peers refuse these values, which are too short, so that none runs with a secret that everybody can read here.
+# Fill in these values. Peers reject empty ones.
 apiVersion: v1
 kind: Secret
 metadata:

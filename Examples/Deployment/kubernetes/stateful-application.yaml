@@ -6,8 +6,8 @@ kind: Service
 metadata:
   name: stateful-shop-peers
 spec:
-  clusterIP: None # the name has the address of each pod: so they find each other
-  publishNotReadyAddresses: true # they must do so before they are ready
+  clusterIP: None # The name resolves to all pods, so that the peers can discover each other.
+  publishNotReadyAddresses: true # Peers must discover each other before they are ready.
   selector:
     app: stateful-shop
   ports:
@@ -43,7 +43,7 @@ spec:
         app: stateful-shop
         peercache: peer # for the network policy
     spec:
-      terminationGracePeriodSeconds: 45 # 5 s below, then the shop ends its requests and the peer hands over, 20 s each at most
+      terminationGracePeriodSeconds: 45 # Covers the 5 s preStop hook, and up to 20 s each for open requests and the handoff.
       automountServiceAccountToken: false
       enableServiceLinks: false # a service's SHOP_PORT=tcp://… would be taken for an option
       securityContext:
@@ -100,7 +100,7 @@ spec:
             requests:
               cpu: 500m
               memory: 576Mi
-            limits: # no processor limit: peers that are throttled get suspected of being dead
+            limits: # There is no CPU limit, because other peers avoid a heavily throttled peer.
               memory: 576Mi # 1.5 × memory + 64 MiB, and 128 for the shop itself
           startupProbe: # the next pod is replaced when this one has fetched its share
             httpGet:
@@ -108,13 +108,13 @@ spec:
               port: http
             periodSeconds: 2
             failureThreshold: 60 # docs/deployment.md, "Kubernetes", has the value for more memory
-          readinessProbe: # of the shop alone: when a peer dies the others are not ready for a while, and must go on serving
+          readinessProbe: # Checks only the shop, because all peers are unready for a while after one crashes.
             httpGet:
               path: /healthz
               port: http
             periodSeconds: 5
           lifecycle:
-            preStop: # until all load balancers have heard that it goes
+            preStop: # Waits until the load balancers have removed the pod.
               sleep:
                 seconds: 5
           securityContext:
