@@ -181,8 +181,17 @@ def replace(service: Service, old: Instance) -> None:
     expect(old.process.returncode == 0, f"{old.name} exited with status {old.process.returncode}.")
 
 
+def clear_offers(service: Service) -> None:
+    """Removes the values that the canaries of other scenarios have left on their peers. No trigger has invalidated those since."""
+    instance = service.add("next")
+    service.database.execute("INSERT INTO peercache_changes (cache, kind) VALUES ('offers', 'all')")
+    wait_until("the offers are cleared", lambda: not service.database.execute("SELECT id FROM peercache_changes WHERE cache = 'offers'"))
+    service.stop(instance)
+
+
 def rolling_deploy(service: Service) -> None:
     """The next release replaces all instances under writes. It adds a hand-written trigger for a cache that the old release lacks."""
+    clear_offers(service)
     service.database.execute(triggers_sql("offers", "id"))
     service.database.execute(f"{RAISE_PRICES} WHERE id = 1")
     wait_until("the feed reports the unknown cache", lambda: service.total("rejectedRows"))
