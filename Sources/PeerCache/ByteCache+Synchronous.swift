@@ -2,7 +2,7 @@ package import PeerCacheEngine
 
 /// Synchronous operations on keys that this peer owns. They are meant for code on an event loop, where starting a task would cost more than
 /// the operation itself. Only primary-backup caches support them. Synchronous writes also require that this peer is the key's only replica
-/// and that the cache has neither a tier (backing store) nor dependents.
+/// and that the cache has no tier (backing store), near cache or dependents.
 extension ByteCache {
     /// Calls `body` with a key's value and returns true. Returns false if the key has no value. Returns nil if the read cannot be done
     /// synchronously, in which case the caller must use ``get(_:)``.
@@ -120,6 +120,7 @@ extension ByteCache {
     private func synchronousCache(writing key: [UInt8]) -> UntypedCache? {
         guard let untyped = synchronousCache(key) else { return nil }
         guard untyped.owner.backingStore == nil, !untyped.inputs.dependencyNode.hasDependents else { return nil }
+        guard untyped.descriptor.readerWait == nil else { return nil }
         return untyped.otherVersions.node.hasOtherVersions ? nil : untyped
     }
 

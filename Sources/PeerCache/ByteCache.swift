@@ -62,6 +62,11 @@ package struct ByteCache: Sendable {
     package init(_ peer: CachePeer, _ name: String, options: CacheOptions = .init()) {
         var options = options
         options.nearFor = .zero
+        self.init(peer, name, exactOptions: options)
+    }
+
+    /// Creates a handle whose options may enable read leases, which only ``getShared(_:)`` uses.
+    init(_ peer: CachePeer, _ name: String, exactOptions options: CacheOptions) {
         caches = peer.engine.caches
         defaultTTL = options.ttl
         initialCache = peer.register(caches.ownVersion(of: name), options: options, types: .untyped, loader: nil)
@@ -78,16 +83,19 @@ package struct ByteCache: Sendable {
     /// Returns the value of a key, and loads it if this peer or the key's owner has a loader.
     /// - Parameter othersMayLoad: If false, the read does not wait beyond its deadline for a load on another peer.
     package func get(_ key: [UInt8], othersMayLoad: Bool = true, freshness: ReadIntent.Freshness = .configured) async throws -> Entry? {
+        try await read(key, othersMayLoad: othersMayLoad, freshness: freshness).map(Entry.init)
+    }
+
+    func read(_ key: [UInt8], othersMayLoad: Bool, freshness: ReadIntent.Freshness) async throws -> FoundValue? {
         try await measured(.get) { untyped in
             let deadline = try await untyped.preconditions.prepare(key)
             if untyped.owner.updateQueue.hasLocks {
                 await untyped.owner.updateQueue.waitToRead(key)
             }
             let readDeadline = hasLoader ? .distantFuture : deadline
-            let found = try await Deadline.limit(to: readDeadline) {
+            return try await Deadline.limit(to: readDeadline) {
                 try await untyped.client.read(untyped.descriptor.key(key), othersMayLoad: othersMayLoad, freshness: freshness)
             }
-            return found.map(Entry.init)
         }
     }
 

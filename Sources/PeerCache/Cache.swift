@@ -73,7 +73,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// Stores a value under a key.
     ///
     /// When this returns, ``CacheOptions/ackedBy`` replicas have the value, including the key's owner. The other replicas receive it later.
-    /// Other peers usually drop the old value from their near caches within milliseconds, and always within ``CacheOptions/nearFor``.
+    /// No healthy instance reads the old value any more. One that is paused or cut off stops within ``CacheOptions/nearFor``.
     ///
     /// - Parameters:
     ///   - key: The key to write.

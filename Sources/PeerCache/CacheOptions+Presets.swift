@@ -16,14 +16,15 @@ extension CacheOptions {
     /// Returns options for values that no loader can restore, such as counters.
     ///
     /// Each value has three replicas, and two of them store a write before it returns, so the value survives the crash of one peer out of
-    /// three or more. The near cache is off, so a write is immediately visible on all peers while the key's owner responds. If no replica
-    /// responds, a read throws instead of returning nil.
+    /// three or more. Repeated reads stay in the process, but no instance's near cache serves an old value once a change has returned.
+    /// If no replica responds, a read throws instead of returning nil.
     ///
     /// These values are evicted after reloadable ones and handed off before them, even if some come from a loader or `getOrLoad`.
     /// - Parameter ttl: The time to live, or nil to keep values until they are evicted.
     public static func cacheOnly(ttl: Duration? = nil) -> CacheOptions {
-        var options = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        var options = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, throwsIfUnreachable: true)
         options.presetKind = .cacheOnly
+        options.enableReadLeases()
         return options
     }
 

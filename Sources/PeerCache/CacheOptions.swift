@@ -19,14 +19,19 @@ public struct CacheOptions: Sendable, Hashable {
     /// The number of replicas, including the owner, that must store a write before it returns (W). Defaults to 1. If the key has fewer
     /// replicas than that, a primary-backup cache waits for all of them, and a strict cache throws.
     public var ackedBy: Int
-    /// The longest time for which this process may serve a stale value from its near cache. Zero disables the near cache. Defaults to nil,
-    /// which means 1 s. In a strict cache, nil means zero, because a near-cache hit consults no replica.
+    /// How long an instance that is paused or cut off may still serve an old value from its near cache. Defaults to nil, which means 1 s.
+    /// Setting it to zero disables the near cache. In a strict cache, nil means zero, because a near-cache hit consults no replica.
     ///
-    /// When a key is written, removed or reloaded, its owner invalidates the near-cache entries within milliseconds. While a process reads
-    /// from its near cache, it regularly asks each owner to confirm that no invalidation was lost. It stops using an owner's entries
-    /// `nearFor` after the last confirmed request. Entries therefore last much longer than `nearFor`, and raising it gains few hits. In a
-    /// strict cache, entries are not confirmed, and expire after `nearFor`.
-    public var nearFor: Duration?
+    /// A healthy instance has dropped the old value by the time that a change returns. While a process reads from its near cache, it
+    /// regularly asks each owner to confirm that no invalidation was lost. It stops using an owner's entries `nearFor` after the last
+    /// confirmed request. Entries therefore last much longer than `nearFor`, and raising it gains few hits. In a strict cache, entries are
+    /// not confirmed, and expire after `nearFor`.
+    ///
+    /// With ``cacheOnly(ttl:)`` and ``sessions(ttl:)``, this is zero, but the near cache is on, and no instance serves an old value from
+    /// it. Setting this property replaces that behavior.
+    public var nearFor: Duration? {
+        didSet { preset.usesReadLeases = false }
+    }
     /// How often a near-cache hit is checked against the owner's value. The default of 4,096 checks one hit in 4,096, and zero disables the
     /// checks. The number can be 0...1,000,000,000, and is rounded up to a power of two. ``CachePeer/snapshot()`` reports how many of the
     /// checked hits were stale. The checks send at most 640 requests per second. With zero, the admin page also leaves near-cache hits out
@@ -174,6 +179,14 @@ public struct CacheOptions: Sendable, Hashable {
     var isImplicitlyStrict: Bool { copies > 1 && ackedBy == copies && readFrom == 1 }
 
     package var effectiveNearFor: Duration { nearFor ?? (quorumSizes != nil ? .zero : .seconds(1)) }
+
+    package var usesReadLeases: Bool { preset.usesReadLeases && quorumSizes == nil }
+
+    /// Keeps values in the near cache only under read leases, so that they are never stale.
+    mutating func enableReadLeases() {
+        nearFor = .zero
+        preset.usesReadLeases = true
+    }
 
     /// The stale window (``staleFor``) in store ticks, rounded up.
     package var staleWindow: TickSpan { TickSpan(roundingUp: TimeSpan(staleFor)) }

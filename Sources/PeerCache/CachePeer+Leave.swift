@@ -22,6 +22,8 @@ extension CachePeer {
         cluster.lifecycle.stop(transport)
         let others = transport.view?.potentialOwners.map(\.id).filter { $0 != cluster.me } ?? []
         engine.replicator.beginHandoff()
+        // Changes do not wait for a leaving peer, so it must give up its near cache first.
+        engine.coherence.near.disable()
         transport.leave()
         let deadline = ClusterClock.monotonicNow + TimeSpan(configuration.handOverTimeout)
         try? await ClusterClock.sleep(for: configuration.leaveGrace)

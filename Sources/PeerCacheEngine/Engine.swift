@@ -204,6 +204,7 @@ package final class Engine: Sendable {
         for tasks in [lookups, loaders, batches, callers.batchTasks, cluster.applicationTasks, cluster.tasks, writes.retries] {
             tasks.stop()
         }
+        coherence.acknowledgements.leaseWaits.stop()
         cluster.changes.notify()
     }
 
@@ -212,9 +213,8 @@ package final class Engine: Sendable {
         cluster.lifecycle.enter(.stopped)
         cancelTasks()
         plugins.send(.stopped)
-        for cache in caches.inUse {
-            cache.nearCache.stop()
-        }
+        // A stopped peer receives no more invalidations.
+        coherence.near.disable()
         for queue in caches.queuesInUse {
             queue.stop()
         }

@@ -10,8 +10,8 @@ public import PeerCache
 /// ```
 /// The driver adapts a `SessionStore`.
 ///
-/// Values are stored as JSON. Every read goes to the key's owner, so a write is immediately visible on all instances while the owner
-/// responds. A session ID is a credential, so keys are treated as secret (`CacheOptions.keysAreSecret`) and the cache stores their
+/// Values are stored as JSON. Repeated reads stay in the process, and once a change has returned, no instance's near cache has the old
+/// value. A session ID is a credential, so keys are treated as secret (`CacheOptions.keysAreSecret`) and the cache stores their
 /// SHA-256 hashes.
 ///
 /// The methods throw `PeerCacheError`, as well as `PersistError.duplicate` and `.invalidConversion` where Hummingbird requires
@@ -26,7 +26,7 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// Creates a driver and registers its cache with the peer.
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` is ignored. By default, values
+    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` only if it is zero. By default, values
     ///     survive a crash, because each has three replicas and two must acknowledge a write. If the cache is strict,
     ///     ``create(key:value:expires:)`` always throws, and ``set(key:value:expires:)`` throws if `expires` is nil.
     public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {

@@ -305,6 +305,13 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         }
     }
 
+    /// Turns all entries into misses, and rejects new ones, until the next ``reset()``.
+    package func disable() {
+        for cache in 0..<UInt16(Self.cachesMax) {
+            raiseClearWatermark(cache, to: Stamp(clock: .max, origin: 0))
+        }
+    }
+
     // MARK: Shards
 
     var shardCount: Int { 1 << shardBits }

@@ -1023,7 +1023,7 @@ const ProtobufCMessageDescriptor peercache__chunk__descriptor =
   (ProtobufCMessageInit) peercache__chunk__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__invalidation__field_descriptors[5] =
+static const ProtobufCFieldDescriptor peercache__invalidation__field_descriptors[6] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1085,18 +1085,30 @@ static const ProtobufCFieldDescriptor peercache__invalidation__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Invalidation, slots),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__invalidation__number_ranges[1 + 1] =
 {
   { 3, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor peercache__invalidation__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Invalidation),
-  5,
+  6,
   peercache__invalidation__field_descriptors,
   NULL, /* CODE_SIZE */
   1,  peercache__invalidation__number_ranges,
@@ -1584,7 +1596,7 @@ const ProtobufCMessageDescriptor peercache__slot_report_request__descriptor =
   (ProtobufCMessageInit) peercache__slot_report_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__slot_report_response__field_descriptors[3] =
+static const ProtobufCFieldDescriptor peercache__slot_report_response__field_descriptors[5] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1622,20 +1634,44 @@ static const ProtobufCFieldDescriptor peercache__slot_report_response__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    71,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__SlotReportResponse, near_confirmed_ago_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    72,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__SlotReportResponse, read_lease_left_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__slot_report_response__number_ranges[3 + 1] =
 {
   { 4, 0 },
   { 50, 1 },
   { 70, 2 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor peercache__slot_report_response__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__SlotReportResponse),
-  3,
+  5,
   peercache__slot_report_response__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__slot_report_response__number_ranges,
@@ -2695,7 +2731,7 @@ const ProtobufCMessageDescriptor peercache__caches__descriptor =
   (ProtobufCMessageInit) peercache__caches__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[23] =
+static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[24] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2973,20 +3009,32 @@ static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[23] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    103,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, read_leases),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__cache__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 8 },
   { 90, 10 },
-  { 0, 23 }
+  { 0, 24 }
 };
 const ProtobufCMessageDescriptor peercache__cache__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Cache),
-  23,
+  24,
   peercache__cache__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__cache__number_ranges,
@@ -3049,7 +3097,7 @@ const ProtobufCMessageDescriptor peercache__tag_removals__descriptor =
   (ProtobufCMessageInit) peercache__tag_removals__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors[3] =
+static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors[4] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3077,6 +3125,18 @@ static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors
   },
   {
     NULL, /* CODE_SIZE */
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearRenewal, wants_read_lease),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
     130,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
@@ -3091,15 +3151,15 @@ static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors
 static const ProtobufCIntRange peercache__near_renewal__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 130, 2 },
-  { 0, 3 }
+  { 130, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor peercache__near_renewal__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearRenewal),
-  3,
+  4,
   peercache__near_renewal__field_descriptors,
   NULL, /* CODE_SIZE */
   2,  peercache__near_renewal__number_ranges,
@@ -3230,7 +3290,7 @@ const ProtobufCMessageDescriptor peercache__near_reads__descriptor =
   (ProtobufCMessageInit) peercache__near_reads__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descriptors[5] =
+static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descriptors[6] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3282,6 +3342,18 @@ static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descri
   },
   {
     NULL, /* CODE_SIZE */
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearConfirmation, read_lease_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
     130,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
@@ -3296,15 +3368,15 @@ static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descri
 static const ProtobufCIntRange peercache__near_confirmation__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 130, 4 },
-  { 0, 5 }
+  { 130, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor peercache__near_confirmation__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearConfirmation),
-  5,
+  6,
   peercache__near_confirmation__field_descriptors,
   NULL, /* CODE_SIZE */
   2,  peercache__near_confirmation__number_ranges,

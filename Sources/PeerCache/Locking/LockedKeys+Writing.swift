@@ -112,7 +112,7 @@ extension LockedKeys {
         let request = Request.compareAndSet(start: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
         let message = cache.descriptor.message(request, key: key.bytes, content: content)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
-        case .written(let stamp, _):
+        case .written(let stamp, _, _):
             cache.primaryBackup.acknowledged(key, stamp, isRemoval: content.isRemoval, by: owner)
         case .writtenWithoutTier(let stamp):
             try cache.primaryBackup.acknowledgedWithoutTier(key, stamp, isRemoval: content.isRemoval, by: owner)

@@ -6,6 +6,7 @@ extension CacheOptions {
         var options = HostOptions(bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
         options.sourceLag = TimeToLive(roundingUp: TimeSpan(sourceLagSetting.explicit ?? .zero))
         options.presetKind = presetKind
+        options.usesReadLeases = usesReadLeases
         if !allowsSecondLoads {
             options.singleLoadTimeout = TimeToLive(roundingUp: TimeSpan(loadTimeout))
         }
@@ -19,6 +20,9 @@ extension CacheOptions {
     /// Applies announced options on a peer whose store has the given size.
     mutating func adopt(_ announced: HostOptions, storeBytes: Int) {
         presetKind = announced.presetKind
+        if announced.usesReadLeases {
+            enableReadLeases()
+        }
         if announced.singleLoadTimeout > .zero {
             allowsSecondLoads = false
             loadTimeout = announced.singleLoadTimeout.duration

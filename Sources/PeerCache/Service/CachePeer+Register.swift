@@ -3,7 +3,7 @@ internal import PeerCacheTier
 internal import PeerCacheQuorum
 
 extension CachePeer {
-    /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:make:)``.
+    /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:replaces:make:)``.
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         // A hosted cache is not announced, and is registered on an event loop, which must not wait for the lock.
         if types.isHosted {
@@ -14,11 +14,17 @@ extension CachePeer {
     }
 
     private func findOrCreate(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
+        func replaces(_ existing: CacheTypes) -> Bool {
+            // A session store keeps its own options, because those that another peer has announced may lack read leases.
+            let isAnnouncedSessionStore = existing.isHosted && existing.hasSameEncoding(as: types) && options.usesReadLeases
+            return types.replaces(existing) || (types == .untyped && isAnnouncedSessionStore)
+        }
+
         var index = CacheIndex(0)
         var failure: PeerCacheError?
         var needsNewCache = true
         if let existing = engine.caches[name] {
-            needsNewCache = types.replaces(existing.descriptor.types)
+            needsNewCache = replaces(existing.descriptor.types)
         }
         if needsNewCache {
             // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
@@ -38,7 +44,7 @@ extension CachePeer {
         let secret = quorumSizes == nil ? hashKey.hashSecret(cache: name) : baseSecret
         let replaced = engine.caches[name]
         let hadRenewedEntries = replaced?.descriptor.renewsNearEntries ?? false
-        let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
+        let (cache, isNew) = engine.caches.register(name, types: types, replaces: replaces) { conflict in
             var definition = CacheDefinition(
                 name: name,
                 options: options,
@@ -48,6 +54,7 @@ extension CachePeer {
             )
             definition.baseSecret = baseSecret
             definition.index = index
+            definition.replacedReaderWait = replaced?.descriptor.readerWait
             definition.failure = conflict ?? failure
             if definition.failure == nil {
                 definition.loader = loader
@@ -66,6 +73,10 @@ extension CachePeer {
         // The new cache does not send invalidations for the values that other peers have near-cached from the cache that it replaces.
         if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
             engine.coherence.invalidateAll()
+        }
+        // A session store's near-cache entries have another type than those of a typed cache.
+        if replaced?.descriptor.usesReadLeases == true {
+            engine.coherence.near.removeAll()
         }
         if let replaced {
             releaseEntries(of: replaced, succeededBy: cache)

@@ -12,8 +12,8 @@ internal import PeerCacheEngine
 /// try await sessions.logOutEverywhere(user: "42")
 /// ```
 ///
-/// Sessions are stored as JSON. Every read goes to the key's owner, so a logout is immediately visible on all instances while the owner
-/// responds. A session ID is a credential, so the cache stores its SHA-256 hash, and it never appears in logs or on the admin page.
+/// Sessions are stored as JSON. Repeated reads stay in the process, and once a logout has returned, no instance's near cache has the
+/// session. A session ID is a credential, so the cache stores its SHA-256 hash, and it never appears in logs or on the admin page.
 ///
 /// The methods throw the errors of ``Cache``. If a session's owner is too slow, or none of its replicas responds, reads throw
 /// `.peerUnreachable`, so that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws
@@ -35,14 +35,18 @@ public struct SessionStore: Sendable {
     /// - Parameters:
     ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options, normally ``CacheOptions/sessions(ttl:)``. `nearFor` is ignored, and `keysAreSecret` and
-    ///     `throwsIfUnreachable` are always on. In a strict cache, `logIn`, `extend`, `update`, `writeBack` and `setIfAbsent` throw.
+    ///   - options: The cache's options, normally ``CacheOptions/sessions(ttl:)``. `keysAreSecret` and `throwsIfUnreachable` are always on.
+    ///     Setting `nearFor` to zero sends every read to the key's owner, and other values are ignored. In a strict cache, `logIn`,
+    ///     `extend`, `update`, `writeBack` and `setIfAbsent` throw.
     public init(_ peer: CachePeer, name: String = "sessions", options: CacheOptions) {
         var options = options
         options.keysAreSecret = true
         options.throwsIfUnreachable = true
         options.presetKind = .cacheOnly
-        cache = ByteCache(peer, name, options: options)
+        if options.nearFor != .zero {
+            options.enableReadLeases()
+        }
+        cache = ByteCache(peer, name, exactOptions: options)
         logins = UserLogins(cache: cache)
     }
 
@@ -173,8 +177,13 @@ public struct SessionStore: Sendable {
     /// Returns a session and the keys that apply to it.
     func lookUp(_ id: String) async throws -> (json: StoredJSON, keys: SessionKeys)? {
         guard StoredJSON.isValidKey(id) else { return nil }
-        return try await withKeys(for: id) { keys in
-            guard let entry = try await find(keys) else { return nil }
+        let keys = SessionKeys(id)
+        let nearEntry = cache.nearEntry(keys.hashed)
+        if let nearEntry, logins.isValidInNearCache(keys.ticket) {
+            return (StoredJSON(nearEntry, in: cache), keys)
+        }
+        return try await withDeadline {
+            guard let entry = try await find(keys, nearEntry: nearEntry) else { return nil }
             if try await logins.isValid(keys.ticket) {
                 return (StoredJSON(entry, in: cache), keys)
             }
@@ -389,12 +398,16 @@ public struct SessionStore: Sendable {
         try await withDeadline { try await steps(SessionKeys(id)) }
     }
 
-    private func find(_ keys: SessionKeys) async throws -> ByteCache.Entry? {
+    /// - Parameter nearEntry: The hashed key's entry, if this call has already found it in the near cache.
+    private func find(_ keys: SessionKeys, nearEntry: SharedEntry? = nil) async throws -> SharedEntry? {
+        if let nearEntry {
+            return nearEntry
+        }
         var firstFailure: (key: [UInt8], error: PeerCacheError)?
         // A key that was unreachable has used up its time, so it is not tried again.
         for key in keys.searchOrder where key != firstFailure?.key {
             do {
-                if let entry = try await read(key) {
+                if let entry = try await cache.getShared(key) {
                     return entry
                 }
             } catch let error as PeerCacheError where error.code == .peerUnreachable {

@@ -3,13 +3,17 @@ internal import PeerCacheEngine
 
 /// A value from a ``CodableStore`` or ``SessionStore`` that has not been decoded yet.
 public struct StoredJSON: Sendable {
-    private let json: ByteBuffer
+    private let entry: SharedEntry
     private let cache: ByteCache
     /// The remaining time to live, or nil if the value does not expire.
     public let ttl: Duration?
 
     init(_ entry: ByteCache.Entry, in cache: ByteCache) {
-        json = entry.value
+        self.init(SharedEntry(bytes: entry.value, ttl: entry.ttl, isShared: false), in: cache)
+    }
+
+    init(_ entry: SharedEntry, in cache: ByteCache) {
+        self.entry = entry
         ttl = entry.ttl
         self.cache = cache
     }
@@ -18,7 +22,7 @@ public struct StoredJSON: Sendable {
     /// - Throws: The decoder's error if the value has a different type.
     public func decode<Value: Decodable>(as type: Value.Type = Value.self) throws -> Value {
         do {
-            return try JSONCoding.decode(type, from: json)
+            return try entry.decode(as: type, in: cache)
         } catch {
             cache.cache.statistics.recordDecodeFailure(error)
             throw error

@@ -38,13 +38,28 @@ struct UserLogins: Sendable {
     /// Returns false if the ticket has been revoked. A session without a ticket cannot be revoked.
     func isValid(_ ticket: LoginTicket?) async throws -> Bool {
         guard let ticket else { return true }
-        guard let record = try await cache.get(Self.key(for: ticket.userHash), othersMayLoad: false) else { return false }
-        return record.value.readableBytesView.elementsEqual(ticket.generation)
+        guard let record = try await cache.getShared(Self.key(for: ticket.userHash)) else { return false }
+        return record.bytes.readableBytesView.elementsEqual(ticket.generation)
+    }
+
+    /// Like ``isValid(_:)``, but also returns false if the near cache cannot tell.
+    func isValidInNearCache(_ ticket: LoginTicket?) -> Bool {
+        guard let ticket else { return true }
+        return nearRecord(of: ticket) != nil
+    }
+
+    /// Returns the user's record if the near cache has it, and it has the ticket's generation.
+    private func nearRecord(of ticket: LoginTicket) -> SharedEntry? {
+        guard let record = cache.nearEntry(Self.key(for: ticket.userHash)) else { return nil }
+        return record.bytes.readableBytesView.elementsEqual(ticket.generation) ? record : nil
     }
 
     /// Checks a ticket like ``isValid(_:)``, and keeps it valid for at least `ttl`.
     func renew(_ ticket: LoginTicket?, for ttl: Duration?) async throws -> Bool {
         guard let ticket else { return true }
+        if let record = nearRecord(of: ticket), lastsLongEnough(record.ttl, for: ttl) {
+            return true
+        }
         return try await cache.change(Self.key(for: ticket.userHash)) { record in
             guard let record, record.value.readableBytesView.elementsEqual(ticket.generation) else {
                 return (.keep, false)
@@ -87,11 +102,13 @@ struct UserLogins: Sendable {
 
     /// Never shortens a record's lifetime, because another session of the user may need it for longer.
     private func renewal(of record: ByteCache.Entry, for sessionTTL: Duration?) -> ByteCache.Change {
-        guard let remaining = record.ttl else { return .keep }
-        if let needed = neededTTL(for: sessionTTL), remaining > needed {
-            return .keep
-        }
-        return .store(record.value, ttl: recordTTL(for: sessionTTL))
+        lastsLongEnough(record.ttl, for: sessionTTL) ? .keep : .store(record.value, ttl: recordTTL(for: sessionTTL))
+    }
+
+    private func lastsLongEnough(_ remaining: Duration?, for sessionTTL: Duration?) -> Bool {
+        guard let remaining else { return true }
+        guard let needed = neededTTL(for: sessionTTL) else { return false }
+        return remaining > needed
     }
 
     /// A slow request can write a login back after it has expired. The ticket must still be valid then, because the login would otherwise

@@ -17,6 +17,8 @@ package struct CacheDefinition {
     package var observers: [any WriteObserver] = []
     /// Whether a change may take up to ``CacheSettings/sourceLag`` to reach the data source that the loader reads.
     package var hasLaggingSource = false
+    /// The ``CacheDescriptor/readerWait`` of the registration that this one replaces.
+    package var replacedReaderWait: ReaderWait?
 
     package init(name: String, options: any CacheSettings, types: CacheTypes, secret: HashSecret, metrics: CacheMetrics) {
         self.name = name

@@ -9,6 +9,8 @@ package final class CacheDescriptor: Sendable {
     package let index: CacheIndex
     package let types: CacheTypes
     package let typeFingerprint: UInt32
+    /// Whether this process has registered the cache without types.
+    package let isUntyped: Bool
     package let secret: HashSecret
     package let baseSecret: HashSecret
     /// See ``fenceID(_:)``.
@@ -31,8 +33,12 @@ package final class CacheDescriptor: Sendable {
     package let quorumSizes: QuorumSizes?
     /// Whether the near cache is used. It is off after a failed registration, because existing entries may have a different value type.
     package let usesNear: Bool
-    /// The cache's `nearFor`, rounded up to whole milliseconds. It is zero if the cache has no near cache.
+    /// Whether near-cache entries are used only under a read lease, so that they are never stale (``NearLease``).
+    package let usesReadLeases: Bool
+    /// The cache's `nearFor`, rounded up to whole milliseconds, or the longest read lease. It is zero if the cache has no near cache.
     let nearFor: TimeSpan
+    /// How a change waits for the peers that have near-cached the old value, or `nil` if it does not.
+    package let readerWait: ReaderWait?
     /// Whether values are mutable objects, in which case each reader gets its own instance.
     package let copiesObjects: Bool
     /// The stale window: how long a value is kept after it expires.
@@ -61,6 +67,7 @@ package final class CacheDescriptor: Sendable {
         index = definition.index
         types = definition.types
         typeFingerprint = definition.types.fingerprint
+        isUntyped = definition.types == .untyped
         secret = definition.secret
         baseSecret = definition.baseSecret
         fenceSalt = isVersion && definition.strictSupport != nil ? publicHash(name) : 0
@@ -75,8 +82,21 @@ package final class CacheDescriptor: Sendable {
         ackedBy = options.ackedBy
         ttl = options.ttl
         quorumSizes = definition.strictSupport?.quorumSizes
-        usesNear = failure == nil && options.effectiveNearFor > .zero
-        nearFor = usesNear ? TimeSpan(options.effectiveNearFor).roundedUpToMilliseconds : .zero
+        usesReadLeases = failure == nil && options.usesReadLeases
+        usesNear = usesReadLeases || (failure == nil && options.effectiveNearFor > .zero)
+        if usesReadLeases {
+            nearFor = NearLease.readLeaseMax
+        } else {
+            nearFor = usesNear ? TimeSpan(options.effectiveNearFor).roundedUpToMilliseconds : .zero
+        }
+        // Other peers may still have entries from the registration that this one replaces.
+        if usesReadLeases || definition.replacedReaderWait == .untilLeaseEnds {
+            readerWait = .untilLeaseEnds
+        } else if usesNear, quorumSizes == nil {
+            readerWait = .whileAnswering(nearFor: nearFor)
+        } else {
+            readerWait = definition.replacedReaderWait
+        }
         copiesObjects = types.hasObjects && !options.sharesObjects
         staleWindow = options.staleWindow
         jitter = Jitter(options.ttlJitter)
@@ -186,6 +206,9 @@ package final class CacheDescriptor: Sendable {
 
     /// Whether near-cache entries can outlive `nearFor`. In a strict cache they cannot, because the owner does not see every write.
     package var renewsNearEntries: Bool { usesNear && !isStrict }
+
+    /// For how long after its request a near-cache entry may be used without being extended. A response grants no read lease.
+    var initialNearLifetime: TimeSpan { usesReadLeases ? .zero : nearFor }
 }
 
 extension OwnedKey {

@@ -185,8 +185,15 @@ package final class CacheRegistry: Sendable {
 
     /// Returns the cache with this name if its types match, and otherwise adds a new cache. If the existing cache is untyped, or was
     /// registered only by other peers, the new cache replaces it.
-    /// - Parameter make: Creates the cache while the registry is locked. It receives an error if an existing registration conflicts.
-    package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
+    /// - Parameters:
+    ///   - replaces: Returns whether the new cache takes the place of one with these types.
+    ///   - make: Creates the cache while the registry is locked. It receives an error if an existing registration conflicts.
+    package func register(
+        _ name: String,
+        types: CacheTypes,
+        replaces: (CacheTypes) -> Bool,
+        make: (EngineError?) -> UntypedCache
+    ) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
             if let existing = state.byName[name] {
                 // Swift compares strings by canonical equivalence, but peers compare the bytes of a name.
@@ -196,7 +203,7 @@ package final class CacheRegistry: Sendable {
                     return (make(EngineError(.incompatibleCache, message)), false)
                 }
                 let existingTypes = existing.descriptor.types
-                if !types.replaces(existingTypes) {
+                if !replaces(existingTypes) {
                     if existingTypes == types || types == .untyped {
                         return (existing, false)
                     }

@@ -6,6 +6,7 @@ package protocol CacheSettings: Sendable {
     var ackedBy: Int { get }
     var quorumSizes: QuorumSizes? { get }
     var effectiveNearFor: Duration { get }
+    var usesReadLeases: Bool { get }
     var nearSampling: Int { get }
     var sharesObjects: Bool { get }
     var loadTimeout: Duration { get }

@@ -42,9 +42,12 @@ package struct WriteReceipt: Sendable {
     package var stamp: Stamp
     /// Whether the written value may be put in the near cache.
     package var isCacheable: Bool
+    /// Whether a sick peer may still use the old value in its near cache.
+    package var hasLaggingReader: Bool
 
-    package init(stamp: Stamp, isCacheable: Bool) {
+    package init(stamp: Stamp, isCacheable: Bool, hasLaggingReader: Bool = false) {
         self.stamp = stamp
         self.isCacheable = isCacheable
+        self.hasLaggingReader = hasLaggingReader
     }
 }

@@ -60,6 +60,11 @@ package final class BatchWriter: Sendable {
         init(_ index: Int) {
             self.index = index
         }
+
+        init(_ index: Int, mayBeWritten: Bool) {
+            self.index = index
+            self.mayBeWritten = mayBeWritten
+        }
     }
 
     /// The indices of a call's pairs, grouped by the way in which they are written.
@@ -170,7 +175,7 @@ package final class BatchWriter: Sendable {
                 group.addTask { await self.send(indices, of: write, to: owner, timeout: timeout) }
             }
             var unwritten = groups.unbatched
-            unwritten += await storeLocally(groups.local, of: write)
+            unwritten += await writeLocally(groups.local, of: write)
             for await unwrittenAtOwner in group {
                 unwritten += unwrittenAtOwner
             }
@@ -200,7 +205,16 @@ package final class BatchWriter: Sendable {
 
     // MARK: Keys that this peer owns
 
-    /// Writes keys that this peer owns. It sends many writes, and then waits for one response per replica instead of one per write.
+    /// Writes keys that this peer owns, and waits until their readers have dropped the old values.
+    private func writeLocally(_ indices: [Int], of write: BatchWrite) async -> [UnwrittenPair] {
+        guard !indices.isEmpty else { return [] }
+        let unwritten = await storeLocally(indices, of: write)
+        let outcome = await keyOwner.askReaders(.all)?.wait()
+        guard outcome == .interrupted else { return unwritten }
+        return indices.map { UnwrittenPair($0, mayBeWritten: true) }
+    }
+
+    /// Stores keys that this peer owns. It sends many writes, and then waits for one response per replica instead of one per write.
     private func storeLocally(_ indices: [Int], of write: BatchWrite) async -> [UnwrittenPair] {
         var replicas: [PeerID] = []
         var unacknowledgedBytes = 0
@@ -237,7 +251,9 @@ package final class BatchWriter: Sendable {
         } else {
             content = .tombstone()
         }
-        let stored = keyOwner.writeNow(KeyOwner.Write(content: content), to: pair.key)
+        var ownerWrite = KeyOwner.Write(content: content)
+        ownerWrite.isBatched = true
+        let stored = keyOwner.writeNow(ownerWrite, to: pair.key)
         guard stored.status == .ok || stored.status == .superseded else { return false }
 
         // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
@@ -332,7 +348,7 @@ package final class BatchWriter: Sendable {
     private func unwrittenPairs(_ indices: ArraySlice<Int>, sentCount: Int, after response: Response) -> [UnwrittenPair] {
         var unwritten = indices.map(UnwrittenPair.init)
         switch response {
-        case .unanswered(.closed), .unanswered(.timedOut):
+        case .unanswered(.closed), .unanswered(.timedOut), .timedOut:
             for position in 0..<sentCount {
                 unwritten[position].mayBeWritten = true
             }

@@ -114,7 +114,7 @@ extension PrimaryBackupCache {
         )
         let write = cache.message(request, key: key.bytes, content: content)
         switch await cluster.call(owner, write, timeout: RequestTimeout(deadline), waiting: policy) {
-        case .written(let stamp, _):
+        case .written(let stamp, _, _):
             acknowledged(key, stamp, isRemoval: content.isRemoval, by: owner)
         case .writtenWithoutTier(let stamp):
             try acknowledgedWithoutTier(key, stamp, isRemoval: content.isRemoval, by: owner)

@@ -35,7 +35,7 @@ extension PrimaryBackupCache {
         }
         fallbackLoader.noteWrite(of: key, at: stored.stamp)
         let isCacheable = stored.status == .ok && replicator.isServing(key.hash)
-        return WriteReceipt(stamp: stored.stamp, isCacheable: isCacheable)
+        return WriteReceipt(stamp: stored.stamp, isCacheable: isCacheable, hasLaggingReader: stored.readerOutcome == .lagging)
     }
 
     /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.
@@ -102,12 +102,12 @@ extension PrimaryBackupCache {
             return await cluster.call(owner, message, timeout: RequestTimeout(deadline), waiting: policy)
         }
         switch response {
-        case .written(let stamp, let nearNumber):
+        case .written(let stamp, let nearNumber, let hasLaggingReader):
             if written == nil {
                 acknowledged(key, stamp, isRemoval: content.isRemoval, by: owner)
             }
             let isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
-            return .done(WriteReceipt(stamp: stamp, isCacheable: isCacheable))
+            return .done(WriteReceipt(stamp: stamp, isCacheable: isCacheable, hasLaggingReader: hasLaggingReader))
         case .writtenWithoutTier(let stamp):
             try acknowledgedWithoutTier(key, stamp, isRemoval: content.isRemoval, by: owner)
             return .done(WriteReceipt(stamp: stamp, isCacheable: false))

@@ -71,14 +71,23 @@ package final class BulkRemover: Sendable {
         }
     }
 
+    /// Invalidates the near caches that a removal's caller does not contact. Call this after the removal has been applied here.
+    func invalidateReaders(except recipients: [UInt32]) -> PendingReaders? {
+        // A caller of 0.6.0 names no recipients when it clears a cache.
+        guard !recipients.isEmpty else { return nil }
+        return coherence.acknowledgements.invalidateReaders(of: cache, except: recipients)
+    }
+
     /// Empties the cache on all members of this peer's cluster, and returns the stamp of the removal.
     func clear(until deadline: MonotonicTime, waiting policy: WaitPolicy) async throws -> Stamp {
         let removal = ClusterRemoval(cluster: cluster, lease: lease, cache: cache, deadline: deadline, policy: policy) { [self] attempt in
             clearLocally(upTo: attempt.stamp)
             await clearBackingStore(upTo: attempt.stamp)
+            _ = await invalidateReaders(except: attempt.recipients(caller: cluster.me))?.wait()
         } send: { [self] attempt, member in
             let scope = RemovalScope(placement: attempt.placement)
-            return await attempt.send(cache.message(.clear(upTo: attempt.stamp, scope)), to: member.id, in: cluster)
+            let body = WireTagRemovals(records: [], recipients: attempt.recipients(caller: cluster.me)).bytes
+            return await attempt.send(cache.message(.clear(upTo: attempt.stamp, scope), body: body), to: member.id, in: cluster)
         }
         var stamp = try await removal.run()
         // Until the removal reached it, a member could read an old value from the tier and store it under a newer stamp.
@@ -94,7 +103,9 @@ package final class BulkRemover: Sendable {
         let removal = ClusterRemoval(cluster: cluster, lease: lease, cache: cache, deadline: deadline, policy: policy) { [self] attempt in
             let records = attempt.records(for: tags[...])
             removeLocally(records)
-            tagForwarder.forward(records, of: cache, except: attempt.recipients(caller: cluster.me))
+            let recipients = attempt.recipients(caller: cluster.me)
+            tagForwarder.forward(records, of: cache, except: recipients)
+            _ = await invalidateReaders(except: recipients)?.wait()
         } send: { [self] attempt, member in
             let scope = RemovalScope(placement: attempt.placement)
             return await attempt.sendRemoval(of: tags, from: cache, scope, to: member.id, in: cluster)

@@ -48,6 +48,9 @@ extension Invalidator {
             throw error
         }
         try await derivedValues.confirmRemovalOfDerivedValues(of: change)
+        if cache.renewsNearEntries, !cache.usesReadLeases {
+            try await nearCache.coherence.outlastCrashedReaders(nearFor: cache.nearFor)
+        }
         // This check comes last, so that this peer drops its own values in any case.
         if let unreached = cluster.unreachedAddresses.first {
             throw cache.unconfirmedError(
@@ -119,7 +122,7 @@ extension Invalidator {
         statistics.counters.add(.removes)
         replicator.invalidationLog.record(.key(OwnedKey(key, of: cache)))
         let deadline = cluster.makeDeadline().time
-        let removal: RecentInvalidations.Entry
+        let removal: AcknowledgedRemoval
         do {
             removal = try await removeAtOwner(key, waiting: .unlessSlow())
         } catch {
@@ -128,16 +131,20 @@ extension Invalidator {
             await removeAtHealthyReplicas(key, at: stamp, until: cluster.makeDeadline())
             return .failure(error)
         }
-        guard replicasMayLag else { return .success(removal.stamp) }
 
         // A healthy replica can refuse briefly, for example while it joins the cluster.
-        while !(await confirmRemovalAtReplicas(of: key, at: removal.stamp, under: removal.placement, waiting: .unlessSlow())) {
+        while replicasMayLag,
+            !(await confirmRemovalAtReplicas(of: key, at: removal.stamp, under: removal.placement, waiting: .unlessSlow()))
+        {
             let replicas = cluster.routing.replicas(key.hash, copies: cache.copies)
             let areAnswering = replicas.allSatisfy { cluster.health[$0].isAnswering }
             guard areAnswering, ClusterClock.monotonicNow < deadline, !Task.isCancelled else {
                 return .failure(cache.unconfirmedError(because: "a replica has not acknowledged it", in: cluster))
             }
             try? await ClusterClock.sleep(for: CallerOperation.convergenceDelay.duration)
+        }
+        guard !removal.hasLaggingReader else {
+            return .failure(cache.unconfirmedError(because: "a sick instance may still have the old value in its near cache", in: cluster))
         }
         return .success(removal.stamp)
     }

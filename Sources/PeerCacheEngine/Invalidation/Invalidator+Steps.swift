@@ -9,19 +9,27 @@ extension Invalidator {
 
     // MARK: One key
 
-    /// Removes a key at its owner, and fences it in this process.
-    func removeAtOwner(_ key: HashedKey, waiting policy: WaitPolicy) async throws -> RecentInvalidations.Entry {
-        let placement = cluster.routing.digest
+    /// A removal that the key's owner has acknowledged.
+    struct AcknowledgedRemoval {
         let stamp: Stamp
+        /// The placement's digest from before the removal.
+        let placement: UInt64
+        let hasLaggingReader: Bool
+    }
+
+    /// Removes a key at its owner, and fences it in this process.
+    func removeAtOwner(_ key: HashedKey, waiting policy: WaitPolicy) async throws -> AcknowledgedRemoval {
+        let placement = cluster.routing.digest
+        let receipt: WriteReceipt
         do {
-            stamp = try await consistency.write(.tombstone(), to: key, waiting: policy).stamp
+            receipt = try await consistency.write(.tombstone(), to: key, waiting: policy)
         } catch let error as EngineError {
             // The owner sends a queued removal when the tier is back. A retry would also remove later writes.
             guard let queued = error.underlying as? QueuedTierWrite else { throw error }
-            stamp = queued.stamp
+            receipt = WriteReceipt(stamp: queued.stamp, isCacheable: false)
         }
-        noteInvalidation(of: key, at: stamp, under: placement)
-        return RecentInvalidations.Entry(stamp: stamp, placement: placement)
+        noteInvalidation(of: key, at: receipt.stamp, under: placement)
+        return AcknowledgedRemoval(stamp: receipt.stamp, placement: placement, hasLaggingReader: receipt.hasLaggingReader)
     }
 
     /// - Parameter placement: The placement's digest from before the removal. A later one could name an owner that has missed the removal.

@@ -76,7 +76,7 @@ package final class Invalidator: Sendable {
     func removeWithDerivedValues(_ key: HashedKey, waiting policy: WaitPolicy) async throws {
         statistics.counters.add(.removes)
         let sequenceNumber = pendingRemovals.sequenceNumber
-        let removal: RecentInvalidations.Entry = try await derivedValues.changing(.keys([key.hash])) {
+        let removal: AcknowledgedRemoval = try await derivedValues.changing(.keys([key.hash])) {
             let acknowledged = try await removeAtOwner(key, waiting: policy)
             pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
             return acknowledged

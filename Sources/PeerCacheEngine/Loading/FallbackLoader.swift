@@ -141,7 +141,7 @@ package final class FallbackLoader: Sendable {
     /// How long before a read a shared load may have begun. The read could have returned a near-cache entry of that age too.
     private func toleratedStaleness(_ freshness: ReadIntent.Freshness) -> TimeSpan {
         let isPartOfDerivedValue = dependencyNode.hasInputs || inputs.activeRecorder != nil
-        let mustSeeAllWrites = cache.isStrict || isPartOfDerivedValue || freshness == .allWrites
+        let mustSeeAllWrites = cache.isStrict || cache.usesReadLeases || isPartOfDerivedValue || freshness == .allWrites
         return mustSeeAllWrites ? .zero : cache.nearFor
     }
 }

@@ -31,9 +31,19 @@ package final class DecodedSize: Sendable {
 
     /// Returns the number of bytes to charge for a value.
     package func charge<Value>(for value: Value, encodedBytes: Int) -> Int {
+        observe(value, encodedBytes: encodedBytes)
+        return charge(encodedBytes: encodedBytes)
+    }
+
+    /// Takes a value into account for later charges.
+    package func observe<Value>(_ value: Value, encodedBytes: Int) {
         if beginSample(encodedBytes: encodedBytes) {
             sample(value, encodedBytes: encodedBytes)
         }
+    }
+
+    /// Returns the number of bytes to charge for a value that has not been decoded yet.
+    package func charge(encodedBytes: Int) -> Int {
         let currentFactor = Double(bitPattern: factor.load(ordering: .relaxed))
         return Int(Double(encodedBytes) * currentFactor)
     }

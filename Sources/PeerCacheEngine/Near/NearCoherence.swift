@@ -10,46 +10,12 @@ package final class NearCoherence: Sendable {
     private static let shardCount = 16
     /// Renewals extend an entry for at most this long after it was requested, so that the owner can eventually stop tracking the reader.
     static let renewableFor = TimeSpan.seconds(3_600)
-    /// The longest time that a response is expected to take to reach a reader. The owner tracks a reader for this much longer than an entry
-    /// can last, because older versions start an entry's lifetime only when the response arrives.
-    private static let transitTime = TimeSpan.seconds(10)
-    /// If repairs affect more shared keys than this, the readers drop all entries from this peer instead of those keys.
-    private static let repairedKeysMax = 1024
+    /// If repairs affect more shared keys of a shard than this, the readers drop all entries from this peer instead of those keys.
+    private static let repairedKeysPerShardMax = 64
+    /// The default `nearFor`. A longer one would hold up confirmed invalidations for too long after every crash.
+    private static let crashedReaderWaitMax = TimeSpan.seconds(1)
 
-    /// The sharer mask that includes every reader.
-    private static let allSharers = UInt64.max
-
-    /// The state that an owner keeps for each reading peer.
-    private final class ReaderState: Sendable {
-        let peer: PeerID
-        /// The bit that represents this reader in the sharer directory. If there are more than 64 readers, some readers share a bit and
-        /// receive each other's invalidations.
-        let bit: UInt64
-        /// The sequence number of the latest invalidation for this reader.
-        let number: Atomic<UInt64>
-        /// The position of the ``BulkInvalidationLog`` before the reader received its first value.
-        let firstPosition: UInt64
-        /// Whether an invalidation was lost. If so, the reader must be told to drop all entries from this owner.
-        let hasMissedInvalidation = Atomic(false)
-
-        init(_ peer: PeerID, bit: UInt64, number: UInt64, firstPosition: UInt64) {
-            self.peer = peer
-            self.bit = bit
-            self.firstPosition = firstPosition
-            self.number = Atomic(number)
-        }
-
-        func nextNumber() -> UInt64 {
-            number.wrappingAdd(1, ordering: .relaxed).newValue
-        }
-
-        /// Skips a sequence number, so that the reader detects a gap in the next message.
-        func skip() {
-            _ = nextNumber()
-            hasMissedInvalidation.store(true, ordering: .relaxed)
-        }
-    }
-
+    /// Invalidations are sent under the directory's lock. A write that finds no sharers can then rely on theirs having been numbered.
     private final class Shard: Sendable {
         let directory: Lock<SharerDirectory>
 
@@ -58,24 +24,20 @@ package final class NearCoherence: Sendable {
         }
     }
 
-    private struct Readers {
-        var byPeer: [PeerID: ReaderState] = [:]
-        /// The number of readers that were ever added. It selects the next reader's bit.
-        var addedCount: UInt64 = 0
-    }
-
     package let near: NearStore
     private let connections: ConnectionDirectory
     private let table: RoutingTable
     private let clock: ClusterClock
     private let counters: StripedCounters<PeerCounter>
     private let shards: [Shard]
-    private let readers = Lock(Readers())
+    let sender: InvalidationSender
+    let acknowledgements: ReaderAcknowledgements
     /// The slots of this peer that were repaired, and whose readers have not been sent invalidations yet.
     private let repairedSlots = Lock(SlotSet())
     let bulkInvalidations: Lock<BulkInvalidationLog>
     /// For each owner, the sequence numbers that this peer has received as a reader.
     private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
+    private let lastCrashAt = Atomic<MonotonicTime>(.distantPast)
 
     init(near: NearStore, cluster: Cluster, bytesMax: Int) {
         self.near = near
@@ -83,6 +45,8 @@ package final class NearCoherence: Sendable {
         table = cluster.table
         clock = cluster.clock
         counters = cluster.counters
+        sender = InvalidationSender(cluster: cluster)
+        acknowledgements = ReaderAcknowledgements(cluster: cluster, sender: sender)
         bulkInvalidations = Lock(BulkInvalidationLog(position: cluster.clock.reading().rawValue))
         shards = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
@@ -93,33 +57,36 @@ package final class NearCoherence: Sendable {
     /// value or recheck its stamp. Otherwise, the peer could miss the invalidation for a concurrent write.
     /// - Returns: The invalidation sequence number for the response.
     func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: TimeSpan) -> UInt64 {
-        let reader = readerState(of: peer)
-        let now = ClusterClock.coarseNow
-        let until = now + max(nearFor, Self.renewableFor) + Self.transitTime
-        let displaced = shard(hash).directory.withLock { sharers in
-            sharers.recordSharers(hash, clock: stamp.clock, with: reader.bit, until: until, now: now)
-        }
-        if let displaced {
+        let now = ClusterClock.monotonicNow
+        let reader = register(peer, at: now)
+        let until = now + max(nearFor, Self.renewableFor)
+        shard(hash).directory.withLock { sharers in
+            guard let displaced = sharers.recordSharers(hash, clock: stamp.clock, with: reader.bit, until: until, now: now) else { return }
             counters.add(.sharersDisplaced)
             // The directory dropped another key to make room. That key's readers would miss future writes, so invalidate their entries now.
             invalidate(displaced)
         }
-        return reader.number.load(ordering: .relaxed)
+        return reader.number
+    }
+
+    private func register(_ peer: PeerID, at now: MonotonicTime, leaseEnd: MonotonicTime = .distantPast) -> InvalidationSender.Registration
+    {
+        sender.register(peer, at: now, leaseEnd: leaseEnd, position: bulkInvalidations.withLock { $0.position })
     }
 
     /// Protects a key that is being read from being displaced in the sharer directory. Its readers do not register again.
     func keepTracking(_ hash: UInt64) {
-        let until = ClusterClock.coarseNow + Self.renewableFor + Self.transitTime
+        let until = ClusterClock.coarseNow + Self.renewableFor
         shard(hash).directory.withLock { $0.extend(hash, until: until) }
     }
 
     /// Sends invalidations to a key's readers. Call this when the key's value is replaced, or when a dropped value is loaded again.
     func changed(_ hash: UInt64, _ stamp: Stamp) {
-        let sharers = shard(hash).directory.withLock {
-            $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseNow)
-        }
-        if sharers != 0 {
-            sendInvalidation(sharers, .key(hash: hash, below: stamp))
+        shard(hash).directory.withLock { directory in
+            let sharers = directory.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseNow)
+            if sharers != 0 {
+                sender.send(.key(hash: hash, below: stamp), toSharers: sharers)
+            }
         }
     }
 
@@ -138,25 +105,28 @@ package final class NearCoherence: Sendable {
         if slots.isEmpty {
             return
         }
-        let entries = shards.flatMap { shard in
-            shard.directory.withLock { $0.removeEntries(in: slots, now: now) }
-        }
-        if entries.count > Self.repairedKeysMax {
-            invalidateAll()
-        } else {
-            entries.forEach(invalidate)
+        for shard in shards {
+            shard.directory.withLock { directory in
+                let entries = directory.removeEntries(in: slots, now: now)
+                if entries.count > Self.repairedKeysPerShardMax {
+                    invalidateAll()
+                } else {
+                    entries.forEach(invalidate)
+                }
+            }
         }
     }
 
     private func invalidate(_ entry: SharerDirectory.EvictedEntry) {
         let stamp = Stamp(clock: clock.nextReading(above: .zero), origin: .max)
-        sendInvalidation(entry.sharers, .key(hash: entry.hash, below: stamp))
+        sender.send(.key(hash: entry.hash, below: stamp), toSharers: entry.sharers)
     }
 
     /// Invalidates the entries for slots that this peer has stopped serving, because another peer may now change their values.
     func stoppedServing(_ slots: [Slot]) {
         near.markPossiblyStale(slots)
         bulkInvalidations.withLock { $0.recordLoss(of: slots) }
+        sender.send(.slots(SlotSet(slots)), toSharers: InvalidationSender.allSharers)
     }
 
     /// Invalidates one reader's entry for a key, unless the clock reading in the entry's stamp is later than `clock`.
@@ -165,74 +135,36 @@ package final class NearCoherence: Sendable {
         if peer == table.routing.me {
             near.invalidate(hash: hash, upTo: stamp)
         } else {
-            send(readerState(of: peer), .key(hash: hash, below: stamp))
+            sender.send(.key(hash: hash, below: stamp), to: peer)
         }
     }
 
     /// Returns the sequence number of the latest invalidation for a reader.
     func latestNumber(for peer: PeerID) -> UInt64 {
-        readerState(of: peer).number.load(ordering: .relaxed)
+        register(peer, at: ClusterClock.monotonicNow).number
     }
 
     /// Returns what a reader needs in order to verify that it has missed no change.
-    /// - Parameter position: The position in the reader's ``NearRenewal``.
-    func confirmation(for peer: PeerID, after position: UInt64) -> NearConfirmation {
+    /// - Parameters:
+    ///   - position: The position in the reader's ``NearRenewal``.
+    ///   - leaseEnd: The latest time until which the reader may have a read lease.
+    func confirmation(for peer: PeerID, after position: UInt64, leaseEnd: MonotonicTime = .distantPast) -> NearConfirmation {
         invalidateRepairedSlots()
-        let reader = readerState(of: peer)
-        let number = reader.number.load(ordering: .relaxed)
-        return bulkInvalidations.withLock { log in
+        let now = ClusterClock.monotonicNow
+        let readLease = min(max(.zero, leaseEnd - now), NearLease.readLeaseMax).roundedDownToMilliseconds
+        let reader = register(peer, at: now, leaseEnd: now + readLease)
+        var confirmation = bulkInvalidations.withLock { log in
             // A position beyond the end comes from an earlier process with this peer's ID.
             let validPosition = position > log.position ? 0 : position
-            return log.confirmation(after: max(validPosition, reader.firstPosition), number: number)
+            return log.confirmation(after: max(validPosition, reader.firstPosition), number: reader.number)
         }
+        confirmation.readLease = readLease
+        return confirmation
     }
 
     /// Invalidates all near-cache entries that other peers have received from this peer.
     package func invalidateAll() {
-        for shard in shards {
-            shard.directory.withLock { $0.removeAll() }
-        }
-        sendInvalidation(Self.allSharers, .everything)
-    }
-
-    private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
-        let recipients = readers.withLock { readers in
-            readers.byPeer.values.filter { ($0.bit & sharers) != 0 }
-        }
-        for reader in recipients {
-            send(reader, subject)
-        }
-    }
-
-    private func send(_ reader: ReaderState, _ subject: WireInvalidation.Subject) {
-        // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
-        let isSent = connections.connection(to: reader.peer)?.post { _, frames in
-            frames.append(WireInvalidation(subject, number: reader.nextNumber()))
-        }
-        if isSent == true {
-            counters.add(.invalidationsSent)
-        } else {
-            reader.skip()
-        }
-    }
-
-    private func readerState(of peer: PeerID) -> ReaderState {
-        readers.withLock { readers in
-            if let reader = readers.byPeer[peer] {
-                return reader
-            }
-            readers.addedCount &+= 1
-            let bitIndex = readers.addedCount % UInt64(UInt64.bitWidth)
-            // Start numbering at the current clock reading. The numbers then exceed those of any earlier `ReaderState` for this peer.
-            let reader = ReaderState(
-                peer,
-                bit: 1 << bitIndex,
-                number: clock.reading().rawValue,
-                firstPosition: bulkInvalidations.withLock { $0.position }
-            )
-            readers.byPeer[peer] = reader
-            return reader
-        }
+        sender.send(.everything, toSharers: InvalidationSender.allSharers)
     }
 
     private func shard(_ hash: UInt64) -> Shard {
@@ -246,11 +178,12 @@ package final class NearCoherence: Sendable {
     func mayCache(_ number: UInt64, from owner: PeerID) -> Bool {
         // The owner sends zero to forbid near-caching.
         guard number != 0 else { return false }
-        let isComplete = receivedSequences.withLock { $0[owner, default: InvalidationSequence()].recordResponse(number) }
-        if !isComplete {
-            foundGap(of: owner)
-        }
-        return isComplete
+        return record(from: owner) { $0.recordResponse(number) }
+    }
+
+    /// Makes sure that no entry is in use that an owner has invalidated under this number or a lower one.
+    func catchUp(through number: UInt64, of owner: PeerID) {
+        record(from: owner) { $0.recordResponse(number) }
     }
 
     func received(_ invalidation: WireInvalidation, from owner: PeerID) {
@@ -258,6 +191,8 @@ package final class NearCoherence: Sendable {
         switch invalidation.subject {
         case .everything:
             invalidateEntries(from: owner)
+        case .slots(let slots):
+            near.markPossiblyStale(slots.slots)
         case .key(let hash, let stamp):
             // Do not use a stamp that is too far in the future. The near cache would reject new entries until the clock reached that stamp.
             if clock.accepts(stamp) {
@@ -267,15 +202,21 @@ package final class NearCoherence: Sendable {
             }
         }
         // Record the number last, because a renewal relies on all recorded invalidations having been applied.
-        let isComplete = receivedSequences.withLock { $0[owner, default: InvalidationSequence()].recordInvalidation(invalidation.number) }
-        if !isComplete {
-            foundGap(of: owner)
-        }
+        record(from: owner) { $0.recordInvalidation(invalidation.number) }
     }
 
-    private func foundGap(of owner: PeerID) {
-        counters.add(.invalidationGaps)
-        invalidateEntries(from: owner)
+    /// Records a number from an owner, and returns whether no invalidation is missing. A gap is handled under the lock, because another
+    /// thread could otherwise acknowledge the number while the entries are still in use.
+    @discardableResult
+    private func record(from owner: PeerID, _ recordNumber: (inout InvalidationSequence) -> Bool) -> Bool {
+        receivedSequences.withLock { sequences in
+            let isComplete = recordNumber(&sequences[owner, default: InvalidationSequence()])
+            if !isComplete {
+                counters.add(.invalidationGaps)
+                invalidateEntries(from: owner)
+            }
+            return isComplete
+        }
     }
 
     /// Invalidates all local near-cache entries for the slots of an owner, because they may be stale.
@@ -285,34 +226,34 @@ package final class NearCoherence: Sendable {
 
     // MARK: Connections and members
 
+    /// Records that a member has been declared dead because it refused connections. It may only be behind a firewall.
+    func recordCrash() {
+        lastCrashAt.store(ClusterClock.monotonicNow, ordering: .releasing)
+    }
+
+    /// Waits until a member that seemed to crash can no longer use its entries. No owner keeps track of such a reader.
+    func outlastCrashedReaders(nearFor: TimeSpan) async throws {
+        let end = lastCrashAt.load(ordering: .acquiring) + min(nearFor, Self.crashedReaderWaitMax)
+        let now = ClusterClock.monotonicNow
+        if now < end {
+            try await ClusterClock.sleep(for: (end - now).duration)
+        }
+    }
+
     /// Handles a broken connection, on which invalidations may have been lost in either direction.
     package func closed(to peer: PeerID) {
-        if let reader = readers.withLock({ $0.byPeer[peer] }) {
-            reader.skip()
-        }
+        sender.closed(to: peer)
         invalidateEntries(from: peer)
     }
 
-    /// Tells each connected reader that has missed an invalidation to drop all entries from this peer. Called every 100 ms.
+    /// Sends the invalidations that are overdue, and forgets departed peers. Called every 100 ms.
     package func tick() {
         invalidateRepairedSlots()
         let view = table.routing.view
         func isGone(_ peer: PeerID) -> Bool {
             view?.member(peer)?.status.isPresent != true && connections.connection(to: peer) == nil
         }
-        let lagging = readers.withLock { readers in
-            let lagging = readers.byPeer.values.filter { reader in
-                reader.hasMissedInvalidation.load(ordering: .relaxed) && connections.connection(to: reader.peer) != nil
-            }
-            for peer in readers.byPeer.keys where isGone(peer) {
-                readers.byPeer[peer] = nil
-            }
-            return lagging
-        }
-        for reader in lagging {
-            reader.hasMissedInvalidation.store(false, ordering: .relaxed)
-            send(reader, .everything)
-        }
+        sender.tick(isGone: isGone)
         receivedSequences.withLock { sequences in
             for owner in sequences.keys where isGone(owner) {
                 sequences[owner] = nil

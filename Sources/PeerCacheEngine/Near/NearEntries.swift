@@ -65,7 +65,7 @@ package final class NearEntries: Sendable {
         let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
         let longestLifetime = max(cache.nearFor, renewableFor)
         let lifetime = min(found.ttl?.timeSpan ?? .max, longestLifetime)
-        let expires = found.isCacheable ? token.takenAt + min(cache.nearFor, lifetime) : NearStore.suspendedExpiry
+        let expires = found.isCacheable ? token.takenAt + min(cache.initialNearLifetime, lifetime) : NearStore.suspendedExpiry
         let insertion = key.withView { key in
             near.insert(
                 object,
@@ -108,10 +108,5 @@ package final class NearEntries: Sendable {
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
     func extend(_ key: KeyView) -> Bool {
         nearRenewer.extend(key, in: cache)
-    }
-
-    /// Disables the near cache permanently, because a stopped peer receives no more invalidations.
-    func stop() {
-        near.raiseClearWatermark(cache.index.value, to: Stamp(clock: .max, origin: 0))
     }
 }

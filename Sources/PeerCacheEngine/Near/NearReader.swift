@@ -17,6 +17,8 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let nearCache: Unmanaged<NearEntries>
     /// A copy of ``NearSampler/threshold``.
     private let sampleThreshold: UInt64
+    /// An entry that is this close to its expiry is checked against the precise clock.
+    private let preciseClockMargin: TimeSpan
     /// Whether the near cache is enabled and stores decoded values.
     @usableFromInline package let storesDecodedValues: Bool
     /// Whether the near cache is enabled and stores encoded values, so that each reader decodes its own object.
@@ -31,6 +33,8 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         storesEncodedValues = untyped.descriptor.usesNear && untyped.descriptor.copiesObjects
         nearCache = .passUnretained(untyped.nearCache)
         sampleThreshold = untyped.nearCache.sampler.threshold
+        // An owner relies on the end of a read lease, however far the coarse clock is behind.
+        preciseClockMargin = untyped.descriptor.usesReadLeases ? .max : Self.coarseClockMargin
     }
 
     /// A near-cache entry that is protected from being freed until it is passed to `leave`.
@@ -58,7 +62,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
             leave(hit)
             return nil
         }
-        let mayHaveExpired = entry.expires <= now + Self.coarseClockMargin
+        let mayHaveExpired = entry.expires <= now + preciseClockMargin
         if mayHaveExpired, entry.expires <= ClusterClock.monotonicNow.roundedDownToMilliseconds {
             leave(hit)
             return mayExtend ? extendAndEnter(KeyView(bytes: key, hash: hash)) : nil

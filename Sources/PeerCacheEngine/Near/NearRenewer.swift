@@ -32,16 +32,21 @@ package final class NearRenewer: Sendable {
         var needsConfirmation = false
         let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
             needsConfirmation = owner != routing.me
-            var confirmedAt = MonotonicTime.zero
+            var expiry = MonotonicTime.zero
             leases.withLock { leases in
                 leases.change(owner, default: NearLease()) { lease in
                     lease.recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
-                    confirmedAt = lease.confirmedAt ?? .zero
+                    if cache.usesReadLeases {
+                        lease.wantReadLease()
+                        expiry = lease.readLeaseEnd
+                    } else {
+                        expiry = (lease.confirmedAt ?? .zero) + cache.nearFor
+                    }
                 }
             }
             // An owner invalidates its own entries directly, so it needs no confirmation as long as it is certain to be the owner.
-            let isOwner = owner == routing.me && replicator.acceptsWrites(key.hash)
-            return (isOwner ? now : confirmedAt) + cache.nearFor
+            guard owner == routing.me, replicator.acceptsWrites(key.hash) else { return expiry }
+            return cache.usesReadLeases ? min(now + cache.nearFor, replicator.lease.endOfWrites) : now + cache.nearFor
         }
         // Until a renewal is confirmed, all expired entries from this owner are misses, so do not wait for the next tick.
         if !isExtended, needsConfirmation {
@@ -74,7 +79,7 @@ package final class NearRenewer: Sendable {
                 return (member.id, renewal)
             }
         }
-        // A short `nearFor` leaves no time to spare.
+        // A short `nearFor` leaves no time to spare, and neither does a read lease.
         let timing: WriteTiming = interval > ClusterClock.tickInterval ? .deferrable : .immediate
         for (owner, renewal) in due {
             if owner == routing.me {
@@ -82,14 +87,14 @@ package final class NearRenewer: Sendable {
                 server.countReads(renewal.reads, of: owner)
                 finish(.failed, of: owner)
             } else {
-                send(renewal, to: owner, timing: timing)
+                send(renewal, to: owner, timing: renewal.wantsReadLease ? .immediate : timing)
             }
         }
     }
 
     private func renewalInterval() -> TimeSpan {
         var shortestLifetime = Self.lifetimeMax
-        for cache in caches.all where cache.descriptor.renewsNearEntries {
+        for cache in caches.all where cache.descriptor.renewsNearEntries && !cache.descriptor.usesReadLeases {
             shortestLifetime = min(shortestLifetime, cache.descriptor.nearFor)
         }
         let interval = (shortestLifetime / Self.renewalsPerLifetime).roundedDownToMilliseconds
@@ -151,7 +156,7 @@ package final class NearRenewer: Sendable {
                 coherence.near.markPossiblyStale(cache: cache.index.value)
             }
         }
-        return .confirmed(position: confirmation.position)
+        return .confirmed(position: confirmation.position, readLease: confirmation.readLease)
     }
 
     /// Applies the tag removals that this peer has missed. They also affect the values that it owns, so its own readers must learn of them.

@@ -106,7 +106,7 @@ final class NearValidator: Sendable {
             }
         }
         guard !requested.isEmpty, let verdicts = await send(validation, to: group.owner) else { return requested.map(\.item) }
-        // An owner returns no verdicts if it runs an older version, or has registered the cache without a near cache.
+        // An owner returns no verdicts if it has registered the cache without a near cache.
         guard verdicts.count == requested.count else {
             let queued = queue.withLock { $0.close(group, in: routing.placement) }
             return queued + requested.map(\.item)
@@ -154,7 +154,7 @@ final class NearValidator: Sendable {
             let pending = cache.fences.pendingRemovals
             let key = HashedKey(bytes: entry.key, hash: entry.hash)
             guard !pending.covers(key, of: cache.descriptor), !pending.hasTags(in: cache.index) else { return false }
-            return coherence.near.resume(entry, token: token, expires: token.takenAt + cache.descriptor.nearFor)
+            return coherence.near.resume(entry, token: token, expires: token.takenAt + cache.descriptor.initialNearLifetime)
         }
     }
 }

@@ -12,7 +12,16 @@ extension KeyOwner {
         if stored.status != .ok {
             endTracking(&stored)
         }
+        // The readers are asked now, so that they respond while the write is being replicated.
+        if !write.isBatched, stored.status == .ok || stored.status == .superseded {
+            stored.pendingReaders = askReaders(.key(key.hash), except: write.caller)
+        }
         return stored
+    }
+
+    /// Asks the readers to acknowledge the invalidations of the writes that have been stored. Returns `nil` if none is outstanding.
+    func askReaders(_ scope: ReaderLedger.Scope, except caller: PeerID? = nil) -> PendingReaders? {
+        nearCache.coherence.acknowledgements.request(scope, waiting: cache.readerWait, except: caller)
     }
 
     /// Redirects an unconfirmed write to the key's new replicas, and returns whether to send it again. It keeps its stamp, and earlier
@@ -58,11 +67,34 @@ extension KeyOwner {
         }
     }
 
-    /// The last step before a write is acknowledged. Callers check for a tier first, so that other caches do not allocate the closure.
-    func waitForTier(_ tier: any BackingStore, toWrite key: HashedKey, _ stored: Stored, then next: @escaping @Sendable (Stored) -> Void) {
+    /// Whether the write needs ``complete(_:of:then:)``. Callers check this first, so that other writes do not allocate the closure.
+    func isIncomplete(_ stored: Stored) -> Bool {
+        stored.pendingReaders != nil || (backingStore != nil && stored.status == .ok)
+    }
+
+    /// The last step before a write is acknowledged. It waits for the readers of the old value, and for the tier.
+    func complete(_ stored: Stored, of key: HashedKey, then next: @escaping @Sendable (Stored) -> Void) {
+        guard let readers = stored.pendingReaders else {
+            waitForTier(toWrite: key, stored, then: next)
+            return
+        }
+        waitForTier(toWrite: key, stored) { stored in
+            readers.whenFinished { outcome in
+                var result = stored
+                result.readerOutcome = outcome
+                next(result)
+            }
+        }
+    }
+
+    private func waitForTier(toWrite key: HashedKey, _ stored: Stored, then next: @escaping @Sendable (Stored) -> Void) {
+        guard let tier = backingStore, stored.status == .ok else {
+            next(stored)
+            return
+        }
         let isRequired = cache.classification.requiresTier
         tier.whenWritten(OwnedKey(key, of: cache)) { isWritten in
-            let needsValue = isRequired && stored.status == .ok && !stored.isRemoval
+            let needsValue = isRequired && !stored.isRemoval
             let isDropped = needsValue && tier.mayHaveDroppedValue(hash: key.hash, writtenAt: stored.stamp)
             var result = stored
             result.isMissingFromTier = (isRequired && !isWritten) || isDropped
@@ -149,8 +181,14 @@ extension KeyOwner {
 
         let others = replicaWriter.otherReplicas(key.hash)
         let step = decision.next(after: result, others: others.count)
-        if case .replicate = step {
+        switch step {
+        case .replicate:
             nearCache.invalidateNearEntries(of: key, below: stamp)
+        case .superseded:
+            // The write that has superseded this one may not have sent its invalidations yet.
+            nearCache.invalidateNearEntries(of: key, below: entries.knownStamp(key))
+        case .refuse, .tooLate, .conflict:
+            break
         }
         return Stored(step: step, stamp: stamp, others: others, takeoverCount: takeoverCount, isRemoval: write.content.isRemoval)
     }

@@ -15,6 +15,10 @@ extension KeyOwner {
         package var olderThan: Stamp?
         /// Whether other regions are not notified. This applies to a write from another region, because that region notifies all others.
         package var staysInRegion = false
+        /// The member that has requested the write. It drops its own near-cache entry, so the write does not wait for that.
+        var caller: PeerID?
+        /// Whether the write belongs to a batch, which waits for the readers of all its keys at once.
+        var isBatched = false
 
         /// Whether the caller is in this process.
         var isCallerLocal: Bool { writeLimit == nil }
@@ -52,6 +56,10 @@ extension KeyOwner {
         var leaseGeneration: UInt64 = 0
         /// The write's buffer in the ``ReplicationTracker``. The code that takes it must end the write there.
         var bufferIndex: Int?
+        /// The readers that have yet to drop the old value from their near caches.
+        var pendingReaders: PendingReaders?
+        /// The result of waiting for those readers.
+        var readerOutcome = PendingReaders.Outcome.complete
 
         /// The number of replicas to wait for.
         var confirmationCount: Int {

@@ -5,6 +5,7 @@ extension KeyOwner {
     static let optionalAcknowledgementTimeout = Duration.milliseconds(250)
 
     /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.
+    /// If the cache has a tier or a near cache, the caller must then wait for those before it acknowledges the write.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         var stored = begin(write, to: key, ackedBy: 1)
         if !stored.others.isEmpty, let bufferIndex = stored.bufferIndex.take() {
@@ -30,25 +31,28 @@ extension KeyOwner {
         var stored = await updateQueue.write(key.bytes, updateLock: updateLock, until: deadline?.time ?? .distantFuture) {
             begin(write, to: key, ackedBy: cache.ackedBy)
         }
-        guard stored.status == .ok else { return stored }
-        if stored.confirmationCount == 0 {
-            replicaWriter.send(write.content, of: key, stamp: stored.stamp, to: stored.others)
-            endTracking(&stored)
-        } else {
-            try await confirm(write, to: key, &stored, callerDeadline: deadline, waiting: policy)
-        }
-        if let backingStore {
-            let replicated = stored
-            stored = await withCheckedContinuation { continuation in
-                waitForTier(backingStore, toWrite: key, replicated) { continuation.resume(returning: $0) }
-            }
-            // A journal replay or another region would only repeat a removal that is already queued for the tier.
-            let isRepeatedRemoval = write.olderThan != nil || write.staysInRegion
-            if stored.isMissingFromTier, write.isCallerLocal, !isRepeatedRemoval {
-                throw cache.missingFromTierError(at: stored.stamp)
+        if stored.status == .ok {
+            if stored.confirmationCount == 0 {
+                replicaWriter.send(write.content, of: key, stamp: stored.stamp, to: stored.others)
+                endTracking(&stored)
+            } else {
+                try await confirm(write, to: key, &stored, callerDeadline: deadline, waiting: policy)
             }
         }
-        return stored
+        guard isIncomplete(stored) else { return stored }
+
+        let completed = await withCheckedContinuation { [stored] continuation in
+            complete(stored, of: key) { continuation.resume(returning: $0) }
+        }
+        if completed.readerOutcome == .interrupted {
+            throw interruptedError
+        }
+        // A journal replay or another region would only repeat a removal that is already queued for the tier.
+        let isRepeatedRemoval = write.olderThan != nil || write.staysInRegion
+        if completed.isMissingFromTier, write.isCallerLocal, !isRepeatedRemoval {
+            throw cache.missingFromTierError(at: completed.stamp)
+        }
+        return completed
     }
 
     private func confirm(
@@ -117,6 +121,10 @@ extension KeyOwner {
         EngineError(.indeterminate, cluster.explain("Fewer than \(cache.ackedBy) replicas acknowledged the write in time."))
     }
 
+    private var interruptedError: EngineError {
+        EngineError(.indeterminate, "This peer stopped before a sick instance had dropped the old value from its near cache.")
+    }
+
     // MARK: Waiting with a callback
 
     /// Performs a remote caller's write that requires acknowledgements, and whose value needs no chunks. It stays on the event loops unless
@@ -126,7 +134,7 @@ extension KeyOwner {
     func writeSmall(_ write: Write, to key: HashedKey, completion: @escaping @Sendable (Stored?) -> Void) {
         let stored = begin(write, to: key, ackedBy: cache.ackedBy)
         guard stored.status == .ok else {
-            completion(stored)
+            complete(stored, of: key) { completion($0) }
             return
         }
         let deadline = ClusterClock.monotonicNow + cluster.defaultTimeout.timeSpan
@@ -167,8 +175,8 @@ extension KeyOwner {
         let outcome = finish(call.write, to: call.key, &stored, isConfirmed: isConfirmed)
         if outcome != .acknowledged {
             call.completion(nil)
-        } else if let backingStore {
-            waitForTier(backingStore, toWrite: call.key, stored) { call.completion($0) }
+        } else if isIncomplete(stored) {
+            complete(stored, of: call.key) { call.completion($0) }
         } else {
             call.completion(stored)
         }

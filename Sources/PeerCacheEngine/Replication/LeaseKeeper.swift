@@ -50,6 +50,9 @@ package final class LeaseKeeper: Sendable {
         return ClusterClock.coarseNow < writableUntil.load(ordering: .acquiring)
     }
 
+    /// The time at which writes stop unless the lease is renewed. No other peer can replace this one before then.
+    var endOfWrites: MonotonicTime { writableUntil.load(ordering: .acquiring) }
+
     /// The other members that renew this peer's lease.
     var voters: [PeerID] { state.withLock { $0.lease.voters } }
 

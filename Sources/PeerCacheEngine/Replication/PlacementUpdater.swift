@@ -78,10 +78,19 @@ package final class PlacementUpdater: Sendable {
             if hasChanged, cluster.lifecycle.hasJoined, let previous = before.view {
                 replicator.invalidationLog.repeatInvalidations(forArrivalsIn: view, after: previous)
             }
+            if let previous = before.view, Self.hasCrashedMember(view, since: previous) {
+                coherence.recordCrash()
+            }
             let routing = Routing(placement: placement, me: cluster.me, view: view)
             publish(routing, after: hasChanged ? .placement : .memberList)
             replicator.lease.update { lease, now in lease.update(view, now: now) }
             return hasChanged
+        }
+    }
+
+    private static func hasCrashedMember(_ view: MembershipView, since previous: MembershipView) -> Bool {
+        view.members.contains { member in
+            member.status == .dead && member.cause == .crashed && previous.member(member.record.id)?.status.isPresent == true
         }
     }
 
@@ -111,10 +120,14 @@ package final class PlacementUpdater: Sendable {
         if updatesLocalSlots, change.affectsVoters {
             plugins.send(.willChangePlacement(routing))
         }
-        cluster.table.publish(routing)
 
         // Stop using the near-cache entries of moved slots until the new owners have validated them and registered this peer. This must
-        // follow `publish`. Before that call, a read could still fetch another entry from the old owner.
+        // precede `publish`, after which this peer reports to a new owner. It must also follow it, because a read could still fetch
+        // another entry from the old owner until then.
+        if !moved.isEmpty {
+            coherence.near.markPossiblyStale(moved)
+        }
+        cluster.table.publish(routing)
         if !moved.isEmpty {
             coherence.near.markPossiblyStale(moved)
         }

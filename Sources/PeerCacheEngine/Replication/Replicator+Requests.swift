@@ -28,6 +28,9 @@ extension Replicator {
             let result = report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
             if case .reported(let slotReport) = result {
                 applyMissedRemovals(after: slotReport, by: other)
+                if let readers = slotReport.laggingReaders {
+                    coherence.sender.inherit(NearExposure(readers, now: ClusterClock.monotonicNow))
+                }
             }
             return result
         case .notOwner:

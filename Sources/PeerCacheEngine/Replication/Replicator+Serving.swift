@@ -42,20 +42,33 @@ extension Replicator {
             if isMissed {
                 handle(.missed(slots, reportedBy: requester))
             }
-            guard let report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
+            guard var report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
+            report.laggingReaders = coherence.acknowledgements.exposureOfLostSlots()?.relative(to: ClusterClock.monotonicNow)
             return slotExchange.encode(report)
+        }
+        // The requester does not know this peer's readers, so the healthy ones must drop the lost slots before it can acknowledge a write.
+        @Sendable func respondAfterReaders() {
+            guard cluster.routing.digest == placement else {
+                reply.send(cluster.notOwner)
+                return
+            }
+            guard let readers = coherence.acknowledgements.request(.slots, waiting: .whileAnswering(nearFor: .zero)) else {
+                respondInTask(reply, callers: callers, makeBody: makeBody)
+                return
+            }
+            readers.whenFinished { [self] _ in respondInTask(reply, callers: callers, makeBody: makeBody) }
         }
 
         let currentDigest = cluster.routing.digest
         guard currentDigest != placement, cluster.lifecycle.transport?.view?.digest == placement else {
-            respondInTask(reply, callers: callers, makeBody: makeBody)
+            respondAfterReaders()
             return
         }
         // This peer is still building the placement. A refusal would cost the requester a delay and a needless exchange of member lists.
         // If too many requests are waiting, this one is rejected, and the requester retries as it does after a refusal.
         callers.start(reply) { [self] in
             _ = await cluster.table.waitForChange(of: currentDigest, deadline: ClusterClock.monotonicNow + Self.placementWaitMax)
-            respond(with: makeBody(), reply)
+            respondAfterReaders()
         }
     }
 

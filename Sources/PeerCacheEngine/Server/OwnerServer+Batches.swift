@@ -203,7 +203,8 @@ extension OwnerServer {
             let key = HashedKey(bytes: Array(keyBytes), hash: cache.secret.hash(keyBytes))
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: start.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
-            let write = KeyOwner.Write(content: content, writeLimit: request.message.writeLimit, start: start)
+            var write = KeyOwner.Write(content: content, writeLimit: request.message.writeLimit, start: start)
+            write.isBatched = true
             let stored = keyOwner.writeNow(write, to: key)
             if firstStamp == .zero {
                 firstStamp = stored.stamp
@@ -213,6 +214,8 @@ extension OwnerServer {
             statuses.append(status.rawValue)
         }
         statistics.counters.add(.served, UInt64(statuses.count))
-        request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: statuses), firstStamp: firstStamp))
+        let response = Response.writtenMany(skipped: ByteBuffer(bytes: statuses), firstStamp: firstStamp)
+        let reply = request.reply
+        reply.send(response, after: keyOwner.askReaders(.all, except: reply.connection.peer))
     }
 }

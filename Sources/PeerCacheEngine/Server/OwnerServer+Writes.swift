@@ -20,18 +20,24 @@ extension OwnerServer {
     }
 
     private func serve(_ write: KeyOwner.Write, to key: HashedKey, usesNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
+        var write = write
         let isRemovalOfOlder = write.olderThan != nil
+        if !isRemovalOfOlder {
+            write.caller = reply.connection.peer
+        }
         @Sendable func respond(_ stored: KeyOwner.Stored) {
             switch stored.status {
             case .notOwner:
                 reply.send(cluster.notOwner(because: keyOwner.writeRefusalReason(for: key)))
+            case _ where stored.readerOutcome == .interrupted:
+                reply.send(.timedOut())
             case _ where isRemovalOfOlder:
                 reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
             case .ok where stored.isMissingFromTier:
                 reply.send(.writtenWithoutTier(stored.stamp))
             case .ok:
                 let nearNumber = usesNear ? sharing.share(key, stored.stamp, with: reply.connection.peer) : 0
-                reply.send(.written(stored.stamp, nearNumber: nearNumber))
+                reply.send(.written(stored.stamp, nearNumber: nearNumber, hasLaggingReader: stored.readerOutcome == .lagging))
             case .superseded:
                 reply.send(.superseded(stored.stamp))
             case let status:
@@ -49,8 +55,8 @@ extension OwnerServer {
             return
         }
         let stored = keyOwner.writeNow(write, to: key)
-        if let backingStore {
-            keyOwner.waitForTier(backingStore, toWrite: key, stored) { respond($0) }
+        if keyOwner.isIncomplete(stored) {
+            keyOwner.complete(stored, of: key) { respond($0) }
         } else {
             respond(stored)
         }

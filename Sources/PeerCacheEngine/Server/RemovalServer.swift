@@ -20,20 +20,25 @@ struct RemovalServer: Sendable {
             confirmClear(in: cache?.owner.backingStore, upTo: stamp, reply)
             return
         }
+        guard let recipients = try? WireTagRemovals(message.body).recipients else {
+            reply.reject(.malformed)
+            return
+        }
         // Another region names the cache without a version, and may not know this region's versions.
         let cleared = [cache].compactMap { $0 } + (scope.isFromRegion ? versions(namedBy: message) : [])
         for cache in cleared {
             cache.bulkRemover.receiveClear(upTo: stamp)
             relay(.all, in: cache, upTo: stamp, scope, reply)
         }
+        let readers = cache?.bulkRemover.invalidateReaders(except: recipients)
         let response = acknowledgement(under: scope.placement)
         // Versions share their keys in the tier, so one clear covers them all.
         guard case .ok = response, let cache = cleared.first(where: \.descriptor.hasBackingStore), let store = cache.owner.backingStore
         else {
-            reply.send(response)
+            reply.send(response, after: readers)
             return
         }
-        store.clear(cache.index, upTo: stamp) { reply.send(.ok) }
+        store.clear(cache.index, upTo: stamp) { reply.send(.ok, after: readers) }
     }
 
     private func confirmClear(in tier: (any BackingStore)?, upTo stamp: Stamp, _ reply: Reply) {
@@ -78,7 +83,8 @@ struct RemovalServer: Sendable {
                 tagForwarder.forward(removals.records, of: cache.descriptor, except: removals.recipients)
                 relay(.tagged(removals.records.map(\.tag)), in: cache, upTo: latest, scope, reply)
             }
-            reply.send(acknowledgement(under: scope.placement))
+            let readers = cache?.bulkRemover.invalidateReaders(except: removals.recipients)
+            reply.send(acknowledgement(under: scope.placement), after: readers)
         }
         if removals.records.count > Self.recordsOnEventLoopMax {
             callers.offload(reply.connection, apply)

@@ -100,6 +100,9 @@ final class RequestServer: MessageHandler {
             reply.send(isGranted ? cluster.grantRenewal(message) : .notOwner(placement: routing.digest))
         case .renewNear:
             nearRenewals.serve(message)
+        case .acknowledgeInvalidations(let number):
+            coherence.catchUp(through: number, of: reply.connection.peer)
+            reply.send(.ok)
         case .reportReads:
             if let cache = caches[message.cache] {
                 cache.entries.store.noteReads(message.body, in: cache.index)

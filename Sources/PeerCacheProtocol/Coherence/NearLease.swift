@@ -6,6 +6,9 @@ package import PeerCacheCore
 /// change when it sent the request, so its remaining entries were current at that time. They may then be used until `nearFor` after that
 /// time. Counting from the request keeps this true however long the response is delayed.
 ///
+/// Entries that must never be stale need a *read lease* instead. The owner grants it with a confirmation, and promises to acknowledge no
+/// change until this reader has dropped the old value or the lease has ended.
+///
 /// This is a pure state machine.
 package struct NearLease: Sendable {
     /// Each reported read pays for this much time of renewals, so that rare reads cannot cause many more messages than they save.
@@ -14,9 +17,19 @@ package struct NearLease: Sendable {
     package static let creditMax = TimeSpan.seconds(10)
     /// A renewal is full once its keys take 64 KiB.
     private static let keyBytesMax = 64 << 10
+    /// The longest read lease, and so the longest time for which a sick reader delays a change.
+    package static let readLeaseMax = TimeSpan.milliseconds(400)
+    /// The reader stops this much earlier than the owner expects, in case its clock runs slower.
+    private static let clockDriftMax = TimeSpan.milliseconds(10)
+    /// A read lease is renewed at every tick, even at one that comes slightly early.
+    private static let readLeaseInterval = TimeSpan.milliseconds(50)
 
     /// The time at which the latest confirmed renewal was sent, or `nil` if none has been confirmed.
     package private(set) var confirmedAt: MonotonicTime?
+    /// The time at which the read lease ends.
+    package private(set) var readLeaseEnd = MonotonicTime.distantPast
+    /// The time until which renewals ask for a read lease.
+    private var readLeaseWantedUntil = MonotonicTime.zero
     /// The position in the owner's ``BulkInvalidationLog`` up to which this reader has applied the events.
     private var position: UInt64 = 0
     /// The time at which renewals stop, unless there are more reads.
@@ -56,16 +69,24 @@ package struct NearLease: Sendable {
         keyBytes += key.count
     }
 
+    /// Makes the renewals that the reads so far have paid for ask for a read lease.
+    package mutating func wantReadLease() {
+        readLeaseWantedUntil = activeUntil
+    }
+
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
     /// - Parameter interval: The time between two renewals.
     package mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
         guard !isRenewalInFlight, isActive(at: now) else { return nil }
+        let wantsReadLease = now < readLeaseWantedUntil
+        let interval = wantsReadLease ? min(interval, Self.readLeaseInterval) : interval
         // A full renewal is sent early.
         if !isFull, let sentAt, now < sentAt + interval {
             return nil
         }
 
-        let renewal = NearRenewal(position: position, reads: reads)
+        var renewal = NearRenewal(position: position, reads: reads)
+        renewal.wantsReadLease = wantsReadLease
         isRenewalInFlight = true
         sentAt = now
         reads = []
@@ -76,7 +97,7 @@ package struct NearLease: Sendable {
 
     package enum Outcome: Sendable {
         /// The owner has confirmed the renewal, and the reader has applied the ``NearConfirmation`` with this position.
-        case confirmed(position: UInt64)
+        case confirmed(position: UInt64, readLease: TimeSpan = .zero)
         case failed
     }
 
@@ -84,8 +105,9 @@ package struct NearLease: Sendable {
         guard isRenewalInFlight, let sentAt else { return }
         isRenewalInFlight = false
         switch outcome {
-        case .confirmed(let position):
+        case .confirmed(let position, let readLease):
             confirmedAt = sentAt
+            readLeaseEnd = max(readLeaseEnd, sentAt + min(readLease, Self.readLeaseMax) - Self.clockDriftMax)
             self.position = position
         case .failed:
             break

@@ -103,11 +103,6 @@ package struct SharerDirectory: Sendable {
         return removed
     }
 
-    /// Empties the directory. Call this after instructing all sharers to drop all their entries.
-    package mutating func removeAll() {
-        entries = []
-    }
-
     /// Returns the position of a key's entry, which may have expired.
     private func index(of hash: UInt64) -> Int? {
         for index in setIndices(for: hash) where entries[index].sharers != 0 && entries[index].hash == hash {

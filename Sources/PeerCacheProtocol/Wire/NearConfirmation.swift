@@ -24,19 +24,23 @@ package struct NearConfirmation: Hashable, Sendable {
     package var removals: [Removals] = []
     /// One verdict for each entry in the request's ``NearValidation``.
     package var verdicts: [NearValidation.Verdict] = []
+    /// The duration of the reader's read lease in whole milliseconds, counted from its request. It is zero if the owner grants none.
+    package var readLease: TimeSpan
 
     package init(
         number: UInt64,
         position: UInt64,
         lostSlots: SlotSet = SlotSet(),
         removals: [Removals] = [],
-        verdicts: [NearValidation.Verdict] = []
+        verdicts: [NearValidation.Verdict] = [],
+        readLease: TimeSpan = .zero
     ) {
         self.number = number
         self.position = position
         self.lostSlots = lostSlots
         self.removals = removals
         self.verdicts = verdicts
+        self.readLease = readLease
     }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -53,7 +57,8 @@ package struct NearConfirmation: Hashable, Sendable {
                 position: message.position,
                 lostSlots: try PayloadDecoder.slots(message.lost_slots),
                 removals: removals,
-                verdicts: verdicts.map { NearValidation.Verdict(rawValue: $0) ?? .outdated }
+                verdicts: verdicts.map { NearValidation.Verdict(rawValue: $0) ?? .outdated },
+                readLease: .milliseconds(Int64(message.read_lease_ms))
             )
         }
     }
@@ -62,6 +67,7 @@ package struct NearConfirmation: Hashable, Sendable {
         PayloadEncoder.packed(peercache__near_confirmation__init) { message, arena in
             message.number = number
             message.position = position
+            message.read_lease_ms = UInt32(clamping: readLease.milliseconds)
             if !lostSlots.isEmpty {
                 message.lost_slots = arena.data(lostSlots.bytes)
             }

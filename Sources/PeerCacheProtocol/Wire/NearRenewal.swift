@@ -29,7 +29,9 @@ package struct NearRenewal: Hashable, Sendable {
     /// The position in the owner's ``BulkInvalidationLog`` up to which the reader has applied it, or 0 in the first request.
     package var position: UInt64
     package var reads: [Reads]
-    /// If this is set, the request only validates these entries. An older version ignores it, and returns no verdicts.
+    /// Whether the reader uses entries that need a read lease.
+    package var wantsReadLease = false
+    /// If this is set, the request only validates these entries.
     package var validation: NearValidation?
 
     package init(position: UInt64 = 0, reads: [Reads] = [], validation: NearValidation? = nil) {
@@ -46,6 +48,7 @@ package struct NearRenewal: Hashable, Sendable {
             guard readCount <= Self.readsMax else { throw .tooManyItems }
             let reads = try caches.map(Reads.decode)
             var renewal = NearRenewal(position: message.position, reads: reads)
+            renewal.wantsReadLease = message.wants_read_lease != 0
             if let validation = message.validation {
                 renewal.validation = try NearValidation(validation.pointee)
             }
@@ -56,6 +59,7 @@ package struct NearRenewal: Hashable, Sendable {
     package var bytes: [UInt8] {
         PayloadEncoder.packed(peercache__near_renewal__init) { message, arena in
             message.position = position
+            message.wants_read_lease = wantsReadLease ? 1 : 0
             (message.n_reads, message.reads) = arena.messages(reads.map { $0.encoded(in: arena) })
             if let validation {
                 message.validation = arena.repeated(CollectionOfOne(validation.encoded(in: arena))).start

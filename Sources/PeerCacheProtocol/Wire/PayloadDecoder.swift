@@ -142,6 +142,12 @@ package enum PayloadDecoder {
             if message.handed_off.len > 0 {
                 report.handedOff = try slots(message.handed_off)
             }
+            if message.near_confirmed_ago_ms > 0 {
+                report.laggingReaders = NearExposure.Relative(
+                    confirmedAgo: .milliseconds(Int64(clamping: message.near_confirmed_ago_ms - 1)),
+                    leaseLeft: .milliseconds(Int64(clamping: message.read_lease_left_ms))
+                )
+            }
             return report
         }
     }

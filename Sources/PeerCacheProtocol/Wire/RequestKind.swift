@@ -69,6 +69,8 @@ package enum RequestKind: UInt32, Sendable {
     case reportReads = 51
     /// Renews the sender's near-cache entries. The payload is a ``NearRenewal``, and the response is a ``NearConfirmation``.
     case renewNear = 52
+    /// Asks a reader to respond once it has applied the sender's invalidations up to `invalidationNumber`.
+    case acknowledgeInvalidations = 53
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
     /// Locks and reads the keys in a ``WireKeys`` for a transaction. If `transaction` is zero, the keys are read without locking. The
@@ -160,6 +162,8 @@ extension RequestKind: CustomStringConvertible {
             "noteReads"
         case .renewNear:
             "renewNear"
+        case .acknowledgeInvalidations:
+            "acknowledgeInvalidations"
         case .removeTags:
             "removeTags"
         case .lock:

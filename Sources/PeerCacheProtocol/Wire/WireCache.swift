@@ -82,6 +82,8 @@ package struct HostOptions: Hashable, Sendable {
     package var presetKind: CacheKind?
     /// The cache's `loadTimeout` if it allows no second loads, and otherwise zero. The owner must then give up before the readers do.
     package var singleLoadTimeout = TimeToLive.zero
+    /// Whether readers keep the values in their near caches under read leases.
+    package var usesReadLeases = false
 
     package init(bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
         self.bypassesTier = bypassesTier

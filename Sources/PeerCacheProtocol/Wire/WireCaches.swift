@@ -41,6 +41,7 @@ package enum WireCaches {
             message.requires_tier = options.requiresTier ? 1 : 0
             message.preset_kind = options.presetKind?.rawValue ?? 0
             message.single_load_timeout_ms = options.singleLoadTimeout.milliseconds
+            message.read_leases = options.usesReadLeases ? 1 : 0
             message.stays_in_region = options.staysInRegion ? 1 : 0
         }
         return message
@@ -83,6 +84,7 @@ package enum WireCaches {
             cache.hostOptions?.sourceLag = TimeToLive(milliseconds: message.source_lag_ms)
             cache.hostOptions?.requiresTier = message.requires_tier != 0
             cache.hostOptions?.singleLoadTimeout = TimeToLive(milliseconds: message.single_load_timeout_ms)
+            cache.hostOptions?.usesReadLeases = message.read_leases != 0
             // Only the quorum sizes make a cache strict.
             let presetKind = CacheKind(rawValue: message.preset_kind)
             cache.hostOptions?.presetKind = presetKind == .strict ? nil : presetKind

@@ -51,7 +51,7 @@ package final class WireDecoder {
             }
         }
         for invalidation in Self.elements(message.invalidations, message.n_invalidations) {
-            body(.invalidation(Self.invalidation(invalidation)))
+            body(.invalidation(try Self.invalidation(invalidation)))
         }
         for request in Self.elements(message.requests, message.n_requests) {
             body(try Self.request(request))
@@ -149,7 +149,10 @@ package final class WireDecoder {
         return response
     }
 
-    private static func invalidation(_ message: Peercache__Invalidation) -> WireInvalidation {
+    private static func invalidation(_ message: Peercache__Invalidation) throws(WireError) -> WireInvalidation {
+        if message.slots.len > 0 {
+            return WireInvalidation(.slots(try PayloadDecoder.slots(message.slots)), number: message.number)
+        }
         let stamp = Stamp(clock: ClockReading(rawValue: message.stamp_clock), origin: message.stamp_origin)
         let subject: WireInvalidation.Subject = message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp)
         return WireInvalidation(subject, number: message.number)

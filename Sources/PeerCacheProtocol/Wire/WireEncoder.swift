@@ -152,6 +152,12 @@ package enum WireEncoder {
             message.hash = hash
             message.stamp_clock = stamp.clock.rawValue
             message.stamp_origin = stamp.origin
+        case .slots(let slots):
+            slots.bytes.withUnsafeBytes { bytes in
+                message.slots = .init(bytes)
+                pack(&message, as: .invalidations, append)
+            }
+            return
         }
         pack(&message, as: .invalidations, append)
     }

@@ -5,6 +5,8 @@ package struct WireInvalidation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
         /// The entry for the key with this hash is stale if it is older than the stamp.
         case key(hash: UInt64, below: Stamp)
+        /// The sender has stopped serving these slots, so it cannot invalidate their entries any more.
+        case slots(SlotSet)
         /// All entries that came from the sender are stale.
         case everything
     }

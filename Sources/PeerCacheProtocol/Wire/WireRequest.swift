@@ -76,6 +76,12 @@ extension WireRequest {
         set { placement = newValue }
     }
 
+    /// In an `acknowledgeInvalidations` request, the number of the latest invalidation to acknowledge.
+    package var invalidationNumber: UInt64 {
+        get { placement }
+        set { placement = newValue }
+    }
+
     /// In an `invalidateFromRegion` request, the digest of the value that the receiver may keep.
     package var digest: UInt64 {
         get { placement }

@@ -57,6 +57,12 @@ extension WireResponse {
         set { nearNumber = newValue ? 1 : 0 }
     }
 
+    /// In the response to a write, whether a sick peer may still use the old value in its near cache.
+    package var hasLaggingReader: Bool {
+        get { isCutOff }
+        set { isCutOff = newValue }
+    }
+
     /// In the response to `compareEverywhere`, the schema of the responding peer's value.
     package var schema: UInt64 {
         get { sourceVersion }

@@ -33,6 +33,8 @@ package enum Request: Sendable {
     case endLease(UInt64, replacing: Stamp, LeaseOutcome)
     /// Renews the sender's near-cache entries. The body is a ``NearRenewal``. Returns a ``NearConfirmation`` as a `body`.
     case renewNear
+    /// Returns `ok` once the receiver's near cache has no entry that the sender has invalidated under this number or a lower one.
+    case acknowledgeInvalidations(through: UInt64)
     /// Returns the metadata of a key as `inspected`.
     case inspect
     /// Lists keys. Both the request and the response carry a ``WireListing`` in their body.

@@ -18,6 +18,8 @@ extension Request {
                 .endLease(wire.lease, replacing: wire.stamp, wire.leaseOutcome)
             case .renewNear:
                 .renewNear
+            case .acknowledgeInvalidations:
+                .acknowledgeInvalidations(through: wire.invalidationNumber)
             case .inspect:
                 .inspect
             case .listKeys:

@@ -112,6 +112,9 @@ extension Request {
             wire.set(.unlessAwaited, if: outcome == .abandonedUnlessAwaited)
         case .renewNear:
             wire.kind = .renewNear
+        case .acknowledgeInvalidations(let number):
+            wire.kind = .acknowledgeInvalidations
+            wire.invalidationNumber = number
         case .inspect:
             wire.kind = .inspect
         case .listKeys(let placement):

@@ -24,7 +24,8 @@ package enum Response: Sendable {
     case accepted(FoundValue, lease: UInt64, nearNumber: UInt64)
     case inspected(Inspection)
     case versionedValue(VersionedValue)
-    case written(Stamp, nearNumber: UInt64 = 0)
+    /// - Parameter hasLaggingReader: Whether a sick peer may still use the old value in its near cache.
+    case written(Stamp, nearNumber: UInt64 = 0, hasLaggingReader: Bool = false)
     /// The owner has applied the write, but the tier has not confirmed it. This is sent as `timedOut` with a stamp, so older callers throw.
     case writtenWithoutTier(Stamp)
     /// The write was ignored because the stored entry has a higher source version.

@@ -60,7 +60,7 @@ extension Response {
         case .getMany:
             return .values(value, nearNumber: wire.nearNumber)
         case .set, .remove, .removeOlder, .compareAndSet:
-            return .written(wire.stamp, nearNumber: wire.nearNumber)
+            return .written(wire.stamp, nearNumber: wire.nearNumber, hasLaggingReader: wire.hasLaggingReader)
         case .writeMany:
             return .writtenMany(skipped: value, firstStamp: wire.stamp)
         case .readForUpdate:
@@ -80,7 +80,7 @@ extension Response {
             return .body(value)
         case .clear, .removeTags, .reportReads, .announceCaches, .retireCache, .unlock, .validate:
             return .ok
-        case .invalidateBuckets, .handOffDirtyBuckets, .publish:
+        case .invalidateBuckets, .handOffDirtyBuckets, .publish, .acknowledgeInvalidations:
             return .ok
         case .replicate, .quorumStore:
             // The initializer decodes these as `applied`, whatever their status.
@@ -176,8 +176,9 @@ extension Response {
             if let found = versioned.found {
                 return found.encode(into: &wire)
             }
-        case .written(let stamp, let nearNumber):
+        case .written(let stamp, let nearNumber, let hasLaggingReader):
             wire.stamp = stamp
+            wire.hasLaggingReader = hasLaggingReader
             wire.nearNumber = nearNumber
         case .superseded(let stamp), .applied(_, let stamp), .writtenWithoutTier(let stamp):
             wire.stamp = stamp

@@ -78,8 +78,6 @@ import PeerCacheTestTraits
         )
         #expect(directory.sharersToInvalidate(2, clock: ClockReading(rawValue: 2), now: .zero) == 0)
         #expect(directory.sharersToInvalidate(1, clock: ClockReading(rawValue: 2), now: .zero) == 1 << 1)
-        directory.removeAll()
-        #expect(directory.sharersToInvalidate(4, clock: ClockReading(rawValue: 2), now: .zero) == 0)
     }
 
     /// A sharer is a peer that has the key in its near cache. When a key changes, each sharer must be notified. The exception is a sharer

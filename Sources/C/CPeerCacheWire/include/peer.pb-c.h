@@ -172,10 +172,11 @@ struct  Peercache__Invalidation
   uint64_t hash;
   uint64_t number;
   protobuf_c_boolean everything;
+  ProtobufCBinaryData slots;
 };
 #define PEERCACHE__INVALIDATION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__invalidation__descriptor) \
-    , 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0, {0,NULL} }
 
 
 struct  Peercache__Gossip
@@ -250,10 +251,12 @@ struct  Peercache__SlotReportResponse
   Peercache__CacheWatermark **clear_watermarks;
   ProtobufCBinaryData report;
   ProtobufCBinaryData handed_off;
+  uint64_t near_confirmed_ago_ms;
+  uint64_t read_lease_left_ms;
 };
 #define PEERCACHE__SLOT_REPORT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__slot_report_response__descriptor) \
-    , 0,NULL, {0,NULL}, {0,NULL} }
+    , 0,NULL, {0,NULL}, {0,NULL}, 0, 0 }
 
 
 struct  Peercache__SlotsSince
@@ -483,10 +486,11 @@ struct  Peercache__Cache
   protobuf_c_boolean has_versions;
   uint32_t preset_kind;
   uint64_t single_load_timeout_ms;
+  protobuf_c_boolean read_leases;
 };
 #define PEERCACHE__CACHE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__cache__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0 }
 
 
 struct  Peercache__TagRemovals
@@ -510,11 +514,12 @@ struct  Peercache__NearRenewal
   uint64_t position;
   size_t n_reads;
   Peercache__NearReads **reads;
+  protobuf_c_boolean wants_read_lease;
   Peercache__NearValidation *validation;
 };
 #define PEERCACHE__NEAR_RENEWAL__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_renewal__descriptor) \
-    , 0, 0,NULL, NULL }
+    , 0, 0,NULL, 0, NULL }
 
 
 struct  Peercache__NearValidation
@@ -553,11 +558,12 @@ struct  Peercache__NearConfirmation
   ProtobufCBinaryData lost_slots;
   size_t n_removals;
   Peercache__NearRemovals **removals;
+  uint32_t read_lease_ms;
   ProtobufCBinaryData verdicts;
 };
 #define PEERCACHE__NEAR_CONFIRMATION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_confirmation__descriptor) \
-    , 0, 0, {0,NULL}, 0,NULL, {0,NULL} }
+    , 0, 0, {0,NULL}, 0,NULL, 0, {0,NULL} }
 
 
 struct  Peercache__NearRemovals

@@ -1,0 +1,200 @@
+/// Numbers and sends an owner's invalidations, and keeps a ``ReaderLedger`` for each peer that has received its values.
+///
+/// ``NearCoherence`` decides who needs an invalidation, and ``ReaderAcknowledgements`` waits for those that are not acknowledged yet.
+final class InvalidationSender: Sendable {
+    /// The sharer mask that includes every reader.
+    static let allSharers = UInt64.max
+    /// A reader that a previous owner has reported is remembered for this long. By then it has recovered, or has been declared dead.
+    private static let inheritedFor = TimeSpan.seconds(10)
+
+    /// What a response to a reader needs.
+    struct Registration {
+        /// The bit that represents the reader in the sharer directory. If there are more than 64 readers, some readers share a bit and
+        /// receive each other's invalidations.
+        let bit: UInt64
+        /// The sequence number of the latest invalidation for the reader.
+        let number: UInt64
+        /// The position of the ``BulkInvalidationLog`` before the reader received its first value.
+        let firstPosition: UInt64
+    }
+
+    /// An invalidation that a reader has not acknowledged.
+    struct Unacknowledged: Sendable {
+        /// The reader, or `nil` for the readers of a previous owner. This peer cannot ask those, and can only outlast them.
+        let reader: PeerID?
+        let notice: ReaderLedger.Notice
+    }
+
+    private struct Reader {
+        let bit: UInt64
+        let firstPosition: UInt64
+        var ledger: ReaderLedger
+        /// Whether an invalidation was lost. If so, the reader must be told to drop all entries from this owner.
+        var hasMissedInvalidation = false
+    }
+
+    private struct State {
+        var readers = SortedMap<PeerID, Reader>()
+        /// The number of readers that were ever added. It selects the next reader's bit.
+        var addedCount: UInt64 = 0
+        /// The readers of previous owners that may not know that their slots have moved.
+        var inherited: NearExposure?
+
+        var hasUnacknowledged: Bool {
+            inherited != nil || readers.values.contains { $0.ledger.unacknowledged(.all) != nil }
+        }
+    }
+
+    private let cluster: Cluster
+    /// Never take a connection's lock while holding this one.
+    private let state = Lock(State())
+    /// A copy of ``State/hasUnacknowledged``, so that writes take no lock while there are no readers. It changes only under the lock.
+    private let hasUnacknowledged = Atomic(false)
+
+    init(cluster: Cluster) {
+        self.cluster = cluster
+    }
+
+    // MARK: Readers
+
+    /// Records that a peer is about to receive a value or a confirmation.
+    /// - Parameters:
+    ///   - leaseEnd: The end of the read lease that the response grants.
+    ///   - position: The current position of the ``BulkInvalidationLog``. It is evaluated only for a new reader.
+    func register(
+        _ peer: PeerID,
+        at now: MonotonicTime,
+        leaseEnd: MonotonicTime = .distantPast,
+        position: @autoclosure () -> UInt64
+    ) -> Registration {
+        state.withLock { state in
+            var reader = state.readers[peer] ?? makeReader(&state, position: position())
+            reader.ledger.confirm(at: now, leaseEnd: leaseEnd)
+            state.readers[peer] = reader
+            return Registration(bit: reader.bit, number: reader.ledger.number, firstPosition: reader.firstPosition)
+        }
+    }
+
+    private func makeReader(_ state: inout State, position: UInt64) -> Reader {
+        state.addedCount &+= 1
+        let bitIndex = state.addedCount % UInt64(UInt64.bitWidth)
+        return Reader(bit: 1 << bitIndex, firstPosition: position, ledger: ReaderLedger(number: cluster.clock.reading().rawValue))
+    }
+
+    /// Returns the readers that have received a value or a confirmation since the given time.
+    func readers(confirmedAfter time: MonotonicTime) -> [PeerID] {
+        state.withLock { state in
+            state.readers.compactMap { peer, reader in reader.ledger.exposure.confirmedAt > time ? peer : nil }
+        }
+    }
+
+    /// Takes on the lagging readers of an owner whose slots this peer may be about to serve.
+    func inherit(_ exposure: NearExposure) {
+        state.withLock { state in
+            state.inherited = exposure.union(state.inherited ?? exposure)
+            hasUnacknowledged.store(true, ordering: .releasing)
+        }
+    }
+
+    // MARK: Sending
+
+    func send(_ subject: WireInvalidation.Subject, toSharers sharers: UInt64) {
+        let recipients = state.withLock { state in
+            state.readers.compactMap { peer, reader in (reader.bit & sharers) != 0 ? peer : nil }
+        }
+        for peer in recipients {
+            send(subject, to: peer)
+        }
+    }
+
+    func send(_ subject: WireInvalidation.Subject, to peer: PeerID) {
+        // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
+        let isSent = cluster.directory.connection(to: peer)?.post { _, frames in
+            if let number = record(subject, for: peer) {
+                frames.append(WireInvalidation(subject, number: number))
+            }
+        }
+        if isSent == true {
+            cluster.counters.add(.invalidationsSent)
+            return
+        }
+        // The reader detects the gap in the next message.
+        _ = record(subject, for: peer)
+        setHasMissedInvalidation(true, of: peer)
+    }
+
+    /// Returns the invalidation's number, or `nil` if the peer is not a reader.
+    private func record(_ subject: WireInvalidation.Subject, for peer: PeerID) -> UInt64? {
+        state.withLock { state in
+            state.readers.change(peer) { reader in
+                hasUnacknowledged.store(true, ordering: .releasing)
+                return reader.ledger.record(subject)
+            }
+        }
+    }
+
+    private func setHasMissedInvalidation(_ hasMissed: Bool, of peer: PeerID) {
+        state.withLock { state -> Void in
+            state.readers.change(peer) { $0.hasMissedInvalidation = hasMissed }
+        }
+    }
+
+    /// Handles a broken connection, on which invalidations may have been lost.
+    func closed(to peer: PeerID) {
+        state.withLock { state -> Void in
+            state.readers.change(peer) { reader in
+                reader.ledger.skip()
+                reader.hasMissedInvalidation = true
+            }
+        }
+    }
+
+    // MARK: Acknowledgements
+
+    /// Returns each reader's latest invalidation within a scope, unless the reader has acknowledged it.
+    func unacknowledged(_ scope: ReaderLedger.Scope) -> [Unacknowledged] {
+        guard hasUnacknowledged.load(ordering: .acquiring) else { return [] }
+        return state.withLock { state in
+            var found = state.readers.compactMap { peer, reader in
+                reader.ledger.unacknowledged(scope).map { Unacknowledged(reader: peer, notice: $0) }
+            }
+            if let inherited = state.inherited {
+                found.append(Unacknowledged(reader: nil, notice: ReaderLedger.Notice(exposure: inherited)))
+            }
+            return found
+        }
+    }
+
+    func isAcknowledged(_ invalidation: Unacknowledged) -> Bool {
+        guard let peer = invalidation.reader else { return false }
+        return state.withLock { $0.readers[peer]?.ledger.isAcknowledged(invalidation.notice) ?? false }
+    }
+
+    func recordAcknowledgement(through number: UInt64, by peer: PeerID) {
+        state.withLock { state in
+            state.readers.change(peer) { $0.ledger.acknowledge(through: number) }
+            hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)
+        }
+    }
+
+    // MARK: Periodic work
+
+    /// Forgets departed readers, and tells each connected one that has missed an invalidation to drop all entries from this peer.
+    func tick(isGone: (PeerID) -> Bool) {
+        let now = ClusterClock.monotonicNow
+        let gone = state.withLock { $0.readers.keys }.filter(isGone)
+        let lagging = state.withLock { state in
+            // A reader that was wrongly declared dead can use its entries until its lease ends.
+            state.readers.removeAll { peer, reader in gone.contains(peer) && reader.ledger.exposure.leaseEnd <= now }
+            if let inherited = state.inherited, now - inherited.confirmedAt > Self.inheritedFor {
+                state.inherited = nil
+            }
+            hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)
+            return state.readers.compactMap { peer, reader in reader.hasMissedInvalidation ? peer : nil }
+        }
+        for peer in lagging where cluster.directory.connection(to: peer) != nil {
+            setHasMissedInvalidation(false, of: peer)
+            send(.everything, to: peer)
+        }
+    }
+}

@@ -1,0 +1,145 @@
+/// Makes a change wait until the readers have dropped the old value from their near caches (`protocol.md, "Near cache"`).
+///
+/// A reader acknowledges only when it is asked, so invalidations that no call waits for cost nothing more. The request usually shares a
+/// frame with the invalidation, and gives up on a slow reader like any other call with a fallback.
+final class ReaderAcknowledgements: Sendable {
+    private typealias Unacknowledged = InvalidationSender.Unacknowledged
+
+    private let cluster: Cluster
+    private let sender: InvalidationSender
+    /// The tasks that wait for read leases to end. They have their own limit, because one sick reader can hold up many writes.
+    let leaseWaits = TaskOwner(countMax: 131_072, threads: .library)
+    private let lateAcknowledgements = ChangeSignal()
+
+    init(cluster: Cluster, sender: InvalidationSender) {
+        self.cluster = cluster
+        self.sender = sender
+    }
+
+    /// Asks the readers to acknowledge the invalidations that have been sent so far. Returns `nil` if there is nothing to wait for.
+    /// - Parameter caller: The peer that has requested the change. It drops its own entries when it receives the response.
+    func request(_ scope: ReaderLedger.Scope, waiting wait: ReaderWait?, except caller: PeerID? = nil) -> PendingReaders? {
+        guard let wait else { return nil }
+        let invalidations = unacknowledged(scope).filter { caller == nil || $0.reader != caller }
+        return request(invalidations, waiting: wait)
+    }
+
+    /// Invalidates all entries of the readers that the caller of a bulk removal does not contact, and asks them to acknowledge that. Such a
+    /// reader has only just joined, or has been declared dead.
+    /// - Parameter recipients: The origin tags of the caller and of the members that it contacts.
+    func invalidateReaders(of cache: CacheDescriptor, except recipients: [UInt32]) -> PendingReaders? {
+        guard let wait = cache.readerWait else { return nil }
+        let lifetime = max(cache.nearFor, NearLease.readLeaseMax)
+        let contacted = Set(recipients)
+        let others = sender.readers(confirmedAfter: ClusterClock.coarseNow - lifetime).filter { peer in
+            !contacted.contains(peer.originTag) && !hasGivenUpEntries(peer)
+        }
+        guard !others.isEmpty else { return nil }
+        for peer in others {
+            sender.send(.everything, to: peer)
+        }
+        let invalidations = unacknowledged(.slots).filter { $0.reader.map(others.contains) ?? false }
+        return request(invalidations, waiting: wait)
+    }
+
+    /// Returns the exposure of the readers that have not acknowledged a loss of slots, or `nil` if all have.
+    func exposureOfLostSlots() -> NearExposure? {
+        let exposures = unacknowledged(.slots).map(\.notice.exposure)
+        guard let first = exposures.first else { return nil }
+        return exposures.reduce(first) { $0.union($1) }
+    }
+
+    private func unacknowledged(_ scope: ReaderLedger.Scope) -> [Unacknowledged] {
+        var invalidations = sender.unacknowledged(scope)
+        invalidations.removeAll { $0.reader.map(hasGivenUpEntries) ?? false }
+        return invalidations
+    }
+
+    /// A peer disables its near cache before it announces that it is leaving.
+    private func hasGivenUpEntries(_ peer: PeerID) -> Bool {
+        let status = cluster.routing.view?.member(peer)?.status
+        return status == .leaving || status == .left
+    }
+
+    private func request(_ invalidations: [Unacknowledged], waiting wait: ReaderWait) -> PendingReaders? {
+        guard !invalidations.isEmpty else { return nil }
+        let pending = PendingReaders(count: invalidations.count)
+        for invalidation in invalidations {
+            ask(for: invalidation, waiting: .unlessSlow()) { [self] isAcknowledged in
+                if isAcknowledged {
+                    pending.record(.complete)
+                } else {
+                    outlast(invalidation, waiting: wait, pending)
+                }
+            }
+        }
+        return pending
+    }
+
+    /// - Parameter completion: Receives whether the reader has acknowledged. It may be called on any thread.
+    private func ask(for invalidation: Unacknowledged, waiting policy: WaitPolicy, completion: @escaping @Sendable (Bool) -> Void) {
+        guard let reader = invalidation.reader, let connection = cluster.directory.connection(to: reader) else {
+            completion(false)
+            return
+        }
+        let number = invalidation.notice.number
+        let message = Message(.acknowledgeInvalidations(through: number))
+        let deadline = ClusterClock.monotonicNow + cluster.defaultTimeout.timeSpan
+        connection.call(message, until: deadline, waiting: policy) { [self] response in
+            switch response {
+            // A peer of 0.6.0 rejects the request, but only after it has applied the invalidations that preceded it.
+            case .ok, .rejected(.unsupported):
+                sender.recordAcknowledgement(through: number, by: reader)
+                completion(true)
+            // The connection was a duplicate, and has just been replaced.
+            case .unanswered(.unreachable) where isReplaced(connection):
+                ask(for: invalidation, waiting: policy, completion: completion)
+            default:
+                completion(false)
+            }
+        }
+    }
+
+    private func isReplaced(_ connection: PeerConnection) -> Bool {
+        guard let current = cluster.directory.connection(to: connection.peer) else { return false }
+        return current !== connection
+    }
+
+    /// Ends the wait for a reader that has not acknowledged in time.
+    private func outlast(_ invalidation: Unacknowledged, waiting wait: ReaderWait, _ pending: PendingReaders) {
+        let exposure = invalidation.notice.exposure
+        let now = ClusterClock.monotonicNow
+        switch wait {
+        case .whileAnswering(let nearFor):
+            pending.record(now < exposure.confirmedAt + nearFor ? .lagging : .complete)
+        case .untilLeaseEnds where now >= exposure.leaseEnd:
+            pending.record(.complete)
+        case .untilLeaseEnds:
+            let task = leaseWaits.start { [self] in
+                let outcome = await waitForLease(of: invalidation)
+                pending.record(outcome)
+            }
+            if task == nil {
+                pending.record(.interrupted)
+            }
+        }
+    }
+
+    /// Waits until the reader's lease has ended, or until it acknowledges after all.
+    private func waitForLease(of invalidation: Unacknowledged) async -> PendingReaders.Outcome {
+        let leaseEnd = invalidation.notice.exposure.leaseEnd
+        ask(for: invalidation, waiting: .unlessUnresponsive(orSickAfter: leaseEnd)) { [lateAcknowledgements] isAcknowledged in
+            if isAcknowledged {
+                lateAcknowledgements.notify()
+            }
+        }
+        while ClusterClock.monotonicNow < leaseEnd {
+            guard !Task.isCancelled else { return .interrupted }
+            let isAcknowledged = await lateAcknowledgements.wait(until: leaseEnd) { sender.isAcknowledged(invalidation) }
+            if isAcknowledged {
+                break
+            }
+        }
+        return .complete
+    }
+}
