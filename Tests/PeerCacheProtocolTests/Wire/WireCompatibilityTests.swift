@@ -25,14 +25,15 @@ import Testing
         near_number 20/9, replicated_through 21/9, source_version 22/9, lease 24/9, miss 25/6, expired 26/12, pool_delay_ms 27/6, \
         cut_off 50/12, tags 60/15, sick_for_ms 75/8
         Chunk: id 1/8, response 2/12, bytes 3/15
-        Invalidation: stamp_clock 3/9, stamp_origin 4/7, hash 5/9, number 6/9, everything 7/12
+        Invalidation: stamp_clock 3/9, stamp_origin 4/7, hash 5/9, number 6/9, everything 7/12, slots 8/15
         Gossip: kind 1/6, digest 2/9, is_complete 3/12, members 4/16*, sequence 5/8, id_high 6/9, id_low 7/9, incarnation 8/6, step 9/6, \
         cutoff 10/9, words 11/9*, states 12/8*, host 13/15, port 14/6
         Member: id_high 1/9, id_low 2/9, incarnation 3/6, status 4/6, host 5/15, port 6/6, name 7/15, zone 8/15, region 9/15, weight 10/6, \
         metadata 11/15, version_low 12/6, version_high 13/6, hlc 14/9, cause 15/6, since 16/9, accuser 17/7, started 18/9, \
         configured_weight 76/6
         SlotReportRequest: slots 1/15, missed 2/6
-        SlotReportResponse: clear_watermarks 4/16*, report 50/15, handed_off 70/15
+        SlotReportResponse: clear_watermarks 4/16*, report 50/15, handed_off 70/15, near_confirmed_ago_ms 71/8, \
+        read_lease_left_ms 72/8
         SlotsSince: since 1/9, slots 2/15
         CacheWatermark: cache 1/15, clock 2/9, origin 3/7
         Pull: slots 1/6*, bucket 2/6, bucket_only 3/12, checksums 71/9*, skipped_caches 100/15*, skipped_positions 101/9*, merge 102/12
@@ -50,12 +51,12 @@ import Testing
         Cache: name 1/15, fingerprint 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, \
         replaces 60/15, inputs 61/15*, memory_max 90/8, has_options 91/12, store_bytes 92/8, bypasses_tier 93/12, stays_in_region 94/12, \
         source_lag_ms 95/8, requires_tier 96/12, shares_tier 97/12, fields 98/9*, quorum_code 99/6, has_versions 100/12, \
-        preset_kind 101/6, single_load_timeout_ms 102/8
+        preset_kind 101/6, single_load_timeout_ms 102/8, read_leases 103/12
         TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
-        NearRenewal: position 1/9, reads 2/16*, validation 130/16
+        NearRenewal: position 1/9, reads 2/16*, wants_read_lease 3/12, validation 130/16
         NearValidation: cache 1/15, keys 2/15, clocks 3/9*, origins 4/7*
         NearReads: cache 1/15, keys 2/15, clocks 3/9*
-        NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*, verdicts 130/15
+        NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*, read_lease_ms 5/6, verdicts 130/15
         NearRemovals: cache 1/15, cleared_through 2/9, tags 3/9*, clocks 4/9*, incomplete 5/12
         """
 
@@ -117,7 +118,7 @@ import Testing
                 get 1, getMany 2, set 3, remove 4, apply 5, readClock 6, clearCache 7, inspect 8, claim 9, pull 10, compare 11, seal \
                 12, read 13, store 14, removeOlder 20, fill 21, look 24, change 25, keys 26, introduce 28, status 30, \
                 outdate 31, outdateBuckets 32, owe 33, setMany 34, everywhere 35, renewLease 50, noteReads 51, renewNear 52, \
-                removeTags 60, lock 80, unlock 81, validate 82, take 90, publish 91, openTunnel 92, retireCache 93
+                acknowledgeInvalidations 53, removeTags 60, lock 80, unlock 81, validate 82, take 90, publish 91, openTunnel 92, retireCache 93
                 """
         )
         #expect(
