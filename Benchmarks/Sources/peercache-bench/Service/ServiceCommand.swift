@@ -28,6 +28,21 @@ struct ServiceCommand: ParsableCommand {
             CPU time and resident memory are sums over all instances and the Redis server. They exclude the load generator, which shares \
             their cores. A read of a product is stale if it misses a change whose invalidation had returned before the read began. \
             Stale reads are added up over all rounds. Their rate and the queries are relative to the number of requests.
+
+            With --logged-in, every request goes to a random instance and loads one of 1,000 sessions, and 4 % change it. Then 74 % show \
+            a product, 25 % list ten products, and 1 % change one. PeerCache uses `SessionStore` with the `.sessions` preset, and calls \
+            `load` and `save` for IDs from `logIn`. Both Redis systems send one GET, and one SETEX for a change. `missingSessions` counts \
+            the requests that failed because their session was not found. `lostSessions` counts the sessions that no longer work after \
+            the deploy. Both are added up over all rounds.
+
+            `waited` is the share of logged-in requests that waited for the network, which means another instance, Redis or the \
+            database. On every system, each eighth request runs in a `Task.immediate`, and has waited if that task suspends before it \
+            has the response. A suspension for another reason counts too. A reply that arrives before the task has suspended is missed, \
+            so the amount by which Redis stays below 100 % shows that error.
+
+            --round-trip sends the traffic between instances, and that to Redis, through proxies in the load generator's process. They \
+            are calibrated at the start. `roundTrip` is the median time that a proxy really added to a ping during a system's turns. The \
+            proxies share the cores, so use the option with `--phases paced` to compare latencies, and not to compare throughput.
             """
     )
 
@@ -40,11 +55,15 @@ struct ServiceCommand: ParsableCommand {
     private static let memoryMegabytesMin = 16
     /// A turn of `paced` is this many times as long as the others. Its p99 would otherwise be that of the users' new connections.
     private static let pacedTurnFactor = 6
+    private static let roundTripMillisecondsMax = 100.0
+    /// The command warns if the measured round trip differs from --round-trip by more than this fraction.
+    private static let roundTripTolerance = 0.2
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 3
     @Option(help: "Turns per system in the `full` phase of a round. `paced` and `read` take half as long.") var turns = 12
-    @Option(help: "Systems, separated by commas.") var systems = "peercache,redis-local,redis,dictionary"
+    @Option(help: "Systems, separated by commas: peercache, redis-local, redis, dictionary. The default is all that apply.")
+    var systems: String?
     @Option(help: "Phases, separated by commas.") var phases = "full,paced,read,deploy"
     @Flag(help: "Reduce the memory, so that the products are five times as large as the near cache's own share.") var large = false
     @Option(help: "Each peer's memory in MiB. --large ignores it.") var memory = ShopSettings.memoryMegabytes
@@ -55,6 +74,9 @@ struct ServiceCommand: ParsableCommand {
     @Option(help: "Number of concurrent users.") var users = 32
     @Option(help: "Number of products.") var products = 20_000
     @Option(help: "Requests per second in the paced phase.") var rate = 1_000.0
+    @Flag(help: "Load a session in every request.") var loggedIn = false
+    @Option(help: ArgumentHelp("Milliseconds to add to a round trip between instances, and to Redis.", valueName: "ms"))
+    var roundTrip = 0.0
 
     func validate() throws {
         let rules: KeyValuePairs = [
@@ -69,12 +91,16 @@ struct ServiceCommand: ParsableCommand {
             "--rate must be at least 1": rate >= 1,
             "--warmup must not be negative": warmup >= 0,
             "--pause must not be negative": pause >= 0,
+            "--round-trip must be between 0 and \(Int(Self.roundTripMillisecondsMax))": (0...Self.roundTripMillisecondsMax) ~= roundTrip,
         ]
         for (rule, isMet) in rules where !isMet {
             throw ValidationError(rule)
         }
         guard try memoryMegabytes() >= Self.memoryMegabytesMin else {
             throw ValidationError("--large would leave a peer less than \(Self.memoryMegabytesMin) MiB; use more --products")
+        }
+        if loggedIn, try chosenSystems().contains(.dictionary) {
+            throw ValidationError("`dictionary` cannot share sessions between instances; remove it from --systems")
         }
         let hasFullPhase = try chosenPhases().contains(.full)
         if try chosenSystems() == [.dictionary], !hasFullPhase {
@@ -83,9 +109,13 @@ struct ServiceCommand: ParsableCommand {
     }
 
     private var name: String { large ? "service.large" : "service" }
+    private var visitors: ShopVisitors { loggedIn ? .loggedIn : .anonymous }
 
     private func chosenSystems() throws -> [ShopSystem] {
-        try choices(systems, "--systems")
+        guard let systems else {
+            return ShopSystem.allCases.filter { !loggedIn || $0 != .dictionary }
+        }
+        return try choices(systems, "--systems")
     }
 
     private func chosenPhases() throws -> [ShopPhase] {
@@ -103,13 +133,14 @@ struct ServiceCommand: ParsableCommand {
         Machine.write(peers: BaselineProgram.versions.filter { $0.key == "redis" }, asJSON: json)
         var measurements = Measurements()
         var history = History()
+        let network = roundTrip > 0 ? try DelayedNetwork(roundTrip: .milliseconds(roundTrip)) : nil
         for round in 1...rounds {
             Report.progress("\(name): round \(round) of \(rounds)")
-            try runRound(into: &measurements, &history)
+            try runRound(on: network, into: &measurements, &history)
         }
         for phase in ShopPhase.allCases {
             guard let tallies = history[phase] else { continue }
-            compare(tallies.mapValues { $0.staleFigures(of: phase) }, into: &measurements)
+            compare(tallies.mapValues { $0.staleFigures(of: phase) + $0.sessionFigures(of: phase) }, into: &measurements)
         }
         Report.write(measurements, asJSON: json)
     }
@@ -136,7 +167,7 @@ struct ServiceCommand: ParsableCommand {
         }
     }
 
-    private func runRound(into measurements: inout Measurements, _ history: inout History) throws {
+    private func runRound(on network: DelayedNetwork?, into measurements: inout Measurements, _ history: inout History) throws {
         let traffic = ShopTraffic(products: products)
         let memory = try memoryMegabytes()
         var deployments: [ShopDeployment] = []
@@ -146,14 +177,24 @@ struct ServiceCommand: ParsableCommand {
             }
         }
         for system in try chosenSystems() {
-            let deployment = try ShopDeployment(system, instances: instances, products: products, memoryMegabytes: memory)
+            let deployment = try ShopDeployment(
+                system,
+                for: visitors,
+                instances: instances,
+                products: products,
+                memoryMegabytes: memory,
+                network: network
+            )
             deployments.append(deployment)
-            try warmUp(deployment, traffic)
+            if loggedIn {
+                try deployment.logIn(users: users)
+            }
+            try warmUp(deployment, traffic.addressed(to: deployment))
         }
 
         for phase in try chosenPhases() {
             let participants = deployments.filter { $0.system != .dictionary || phase == .full }
-            let tallies = try measure(phase, of: participants, traffic)
+            let tallies = try measure(phase, of: participants, on: network, traffic)
             compare(tallies.mapValues { $0.figures(of: phase) }, into: &measurements)
             for (system, tally) in tallies {
                 history[phase, default: [:]][system, default: []].append(tally)
@@ -173,19 +214,55 @@ struct ServiceCommand: ParsableCommand {
             _ = try ShopLoad(ports: ports, users: users).run(traffic.everyProduct(), during: nil)
         }
         _ = try ShopLoad(ports: deployment.ports, users: users).run(traffic.reads) { Thread.sleep(forTimeInterval: warmup) }
+        guard loggedIn else { return }
+
+        // The requests so far were too few to read every session on every instance.
+        _ = try takeTurn(.full, of: deployment, traffic)
+        let missingSessions = try deployment.settledUsage().missingSessions
+        guard missingSessions == 0 else {
+            throw ValidationError("\(missingSessions) requests found no session on \(deployment.system.title) during the warm-up")
+        }
     }
 
-    private func measure(_ phase: ShopPhase, of deployments: [ShopDeployment], _ traffic: ShopTraffic) throws -> [ShopSystem: ShopTally] {
+    private func measure(
+        _ phase: ShopPhase,
+        of deployments: [ShopDeployment],
+        on network: DelayedNetwork?,
+        _ traffic: ShopTraffic
+    ) throws -> [ShopSystem: ShopTally] {
         var tallies: [ShopSystem: ShopTally] = [:]
         for _ in 0..<turnCount(of: phase) {
             for deployment in deployments {
-                let before = try deployment.settledUsage()
-                let (result, failures) = try takeTurn(phase, of: deployment, traffic)
-                guard result.operations > 0 else { throw ValidationError("no request succeeded in the phase `\(phase)`") }
-                try tallies[deployment.system, default: ShopTally()].add(result, failures: failures, of: deployment, since: before)
+                var tally = tallies[deployment.system] ?? ShopTally(visitors)
+                let ownTraffic = traffic.addressed(to: deployment)
+                if let network {
+                    let added = try network.addedRoundTrip { try addTurn(phase, of: deployment, ownTraffic, to: &tally) }
+                    warnIfInaccurate(added, during: deployment.system)
+                    tally.addedRoundTrips.append(added)
+                } else {
+                    try addTurn(phase, of: deployment, ownTraffic, to: &tally)
+                }
+                if phase == .deploy, loggedIn {
+                    tally.lostSessions = try deployment.countLostSessions()
+                }
+                tallies[deployment.system] = tally
             }
         }
         return tallies
+    }
+
+    private func addTurn(_ phase: ShopPhase, of deployment: ShopDeployment, _ traffic: ShopTraffic, to tally: inout ShopTally) throws {
+        let before = try deployment.settledUsage()
+        let (result, failures) = try takeTurn(phase, of: deployment, traffic)
+        guard result.operations > 0 else { throw ValidationError("no request succeeded in the phase `\(phase)`") }
+        try tally.add(result, failures: failures, of: deployment, since: before)
+    }
+
+    private func warnIfInaccurate(_ added: Duration, during system: ShopSystem) {
+        let milliseconds = added / .milliseconds(1)
+        guard abs(milliseconds - roundTrip) > roundTrip * Self.roundTripTolerance else { return }
+        let event = "The proxy added \(Report.text(milliseconds)) ms instead of \(roundTrip) ms in a turn of \(system.title)"
+        Report.progress("\(event); use an idle machine or a lower --rate")
     }
 
     private func turnCount(of phase: ShopPhase) -> Int {
@@ -202,7 +279,7 @@ struct ServiceCommand: ParsableCommand {
     }
 
     private func takeTurn(_ phase: ShopPhase, of deployment: ShopDeployment, _ traffic: ShopTraffic) throws -> (LoadResult, failures: Int) {
-        let load = ShopLoad(ports: deployment.ports, users: users)
+        let load = ShopLoad(ports: deployment.ports, users: users, routing: loggedIn ? .random : .sticky)
         return switch phase {
         case .full:
             try load.run(traffic.mix) { Thread.sleep(forTimeInterval: seconds) }

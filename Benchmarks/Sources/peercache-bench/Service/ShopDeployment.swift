@@ -9,6 +9,10 @@ final class ShopDeployment {
         var queries = 0
         var staleReads = 0
         var cpuNanoseconds: UInt64 = 0
+        var missingSessions = 0
+        /// The requests that were checked for waits, and those of them that waited.
+        var sampledRequests = 0
+        var waitingRequests = 0
     }
 
     /// The HTTP port of each instance. The load generator reads it before every request, as a load balancer would.
@@ -25,8 +29,15 @@ final class ShopDeployment {
         func record(_ line: String) {
             let words = line.split(separator: " ")
             let numbers = words.compactMap { Int($0) }
-            if words.first == "state", numbers.count == 3 {
-                let usage = Usage(queries: numbers[0], staleReads: numbers[1], cpuNanoseconds: UInt64(numbers[2]))
+            if words.first == "state", numbers.count == 6 {
+                let usage = Usage(
+                    queries: numbers[0],
+                    staleReads: numbers[1],
+                    cpuNanoseconds: UInt64(numbers[2]),
+                    missingSessions: numbers[3],
+                    sampledRequests: numbers[4],
+                    waitingRequests: numbers[5]
+                )
                 latest.withLock { $0 = (words[1] == "true", usage) }
             } else if words.first == "peak", let bytes = numbers.first {
                 peakBytes.store(bytes, ordering: .relaxed)
@@ -39,19 +50,36 @@ final class ShopDeployment {
         let port: Int
         let address: String
         let report: Report
+        let proxy: DelayProxy?
     }
 
     let system: ShopSystem
+    let visitors: ShopVisitors
+    /// The IDs of the sessions, after ``logIn(users:)``.
+    private(set) var sessionIDs: [String] = []
     let ports = Ports()
     private let databaseFile: URL
     private let arguments: [String]
     private let redis: ServerProcess?
+    private let redisProxy: DelayProxy?
+    private let network: DelayedNetwork?
     private var instances: [Instance] = []
     private var reports: [Report] = []
 
-    init(_ system: ShopSystem, instances count: Int, products: Int, memoryMegabytes: Int) throws {
+    init(
+        _ system: ShopSystem,
+        for visitors: ShopVisitors,
+        instances count: Int,
+        products: Int,
+        memoryMegabytes: Int,
+        network: DelayedNetwork?
+    ) throws {
         self.system = system
-        redis = system.usesRedis ? try ServerProcess.redis() : nil
+        self.visitors = visitors
+        self.network = network
+        let redis = system.usesRedis ? try ServerProcess.redis() : nil
+        self.redis = redis
+        redisProxy = try redis.flatMap { try network?.proxy(to: $0.port) }
         databaseFile = try ShopDatabase.createFile(products: products)
         let localProducts = try ShopSettings.localProducts(memoryMegabytes: memoryMegabytes, products: products, instances: count)
         arguments = [
@@ -71,8 +99,26 @@ final class ShopDeployment {
     func stop() {
         for instance in instances {
             instance.process.kill()
+            instance.proxy?.stop()
         }
         redis?.stop()
+        redisProxy?.stop()
+    }
+
+    /// Creates the sessions, each for a user of its own.
+    /// - Parameter users: The number of concurrent logins.
+    func logIn(users: Int) throws {
+        let responses = try ShopLoad(ports: ports, users: users).responses(to: ShopTraffic.logins())
+        guard responses.count == ShopSettings.sessionCount else {
+            throw ValidationError("only \(responses.count) of \(ShopSettings.sessionCount) logins succeeded on \(system.title)")
+        }
+        sessionIDs = responses
+    }
+
+    /// Requests a page with each session, and returns how many of these requests fail.
+    func countLostSessions() throws -> Int {
+        let pages = try ShopLoad(ports: ports, users: 1).responses(to: ShopTraffic.onePage(forEachOf: sessionIDs))
+        return sessionIDs.count - pages.count
     }
 
     /// Waits for the instances' next report, so that the usage includes all requests.
@@ -83,6 +129,9 @@ final class ShopDeployment {
             total.queries += usage.queries
             total.staleReads += usage.staleReads
             total.cpuNanoseconds += usage.cpuNanoseconds
+            total.missingSessions += usage.missingSessions
+            total.sampledRequests += usage.sampledRequests
+            total.waitingRequests += usage.waitingRequests
         }
         return total
     }
@@ -110,12 +159,23 @@ final class ShopDeployment {
             Thread.sleep(forTimeInterval: pause)
             kill(old.process.processIdentifier, SIGTERM)
             old.process.waitForExit()
+            old.proxy?.stop()
         }
     }
 
     /// Starts an instance and waits until it is ready.
     private func startInstance() throws -> Instance {
-        let options = redis.map { ["--redis", "\($0.port)"] } ?? instances.flatMap { ["--seed", $0.address] }
+        var options = redis.map { ["--redis", "\(redisProxy?.port ?? $0.port)"] } ?? instances.flatMap { ["--seed", $0.address] }
+        if visitors == .loggedIn {
+            options.append("--logged-in")
+        }
+        var proxy: DelayProxy?
+        if system == .peercache, let network {
+            let peerPort = try ServerProcess.freePort()
+            let peerProxy = try network.proxy(to: peerPort)
+            options += ["--peer-port", "\(peerPort)", "--proxy-port", "\(peerProxy.port)"]
+            proxy = peerProxy
+        }
         let process = try ChildProcess.spawnSelf(arguments + options)
         let report = Report()
         let line = try process.readLine()
@@ -132,6 +192,6 @@ final class ShopDeployment {
             }
             Thread.sleep(forTimeInterval: 0.02)
         }
-        return Instance(process: process, port: port, address: String(words[2]), report: report)
+        return Instance(process: process, port: port, address: String(words[2]), report: report, proxy: proxy)
     }
 }

@@ -9,8 +9,9 @@ import UnixSignals
 
 /// The child process of ``ServiceCommand``: one instance of a Hummingbird shop. It stops gracefully on SIGTERM.
 ///
-/// The process prints `listens HTTP-PORT PEER-ADDRESS` once, and then `state IS-READY QUERIES STALE-READS CPU-NANOSECONDS` ten times a
-/// second. Its last line is `peak RESIDENT-BYTES`.
+/// The process prints `listens HTTP-PORT PEER-ADDRESS` once, and then ten times a second
+/// `state IS-READY QUERIES STALE-READS CPU-NANOSECONDS MISSING-SESSIONS SAMPLED-REQUESTS WAITING-REQUESTS`. Its last line is
+/// `peak RESIDENT-BYTES`.
 struct ShopInstanceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "shop-instance", shouldDisplay: false)
 
@@ -20,23 +21,29 @@ struct ShopInstanceCommand: AsyncParsableCommand {
     @Option(help: "The capacity of the local cache in front of Redis.") var localProducts: Int
     @Option(help: "The port of the Redis server.") var redis = 0
     @Option var seed: [String] = []
+    @Option(help: "The port on which the peer listens.") var peerPort = 0
+    @Option(help: "The port that the peer advertises, if a proxy delays its traffic.") var proxyPort: Int?
+    @Flag(help: "Require a session for every request.") var loggedIn = false
 
     func run() async throws {
         ChildProcess.endWithStandardInput()
         var logger = Logger(label: "shop")
         logger.logLevel = .error
         let database = try ShopDatabase(path: databasePath)
-        let (cache, peer) = try await makeCache(database)
+        let (cache, sessions, peer) = try await makeCache(database)
+        let logins = sessions.map { ShopLogins($0) }
         let catalog = ShopCatalog(cache, database)
         @Sendable func printState(isReady: Bool) {
             let cpu = (try? Clock.processNanoseconds(of: [getpid()])) ?? 0
             let queries = database.queries.load(ordering: .relaxed)
             let staleReads = catalog.staleReads.load(ordering: .relaxed)
-            Self.printLine("state \(isReady) \(queries) \(staleReads) \(cpu)")
+            let missingSessions = logins?.missingSessions.load(ordering: .relaxed) ?? 0
+            let (sampled, waiting) = logins?.waits.counts ?? (0, 0)
+            Self.printLine("state \(isReady) \(queries) \(staleReads) \(cpu) \(missingSessions) \(sampled) \(waiting)")
         }
         let (ports, listening) = AsyncStream.makeStream(of: Int.self)
         let app = Application(
-            router: Self.routes(cache, catalog),
+            responder: ShopResponder(routes: Self.routes(cache, catalog, sessions).buildResponder(), logins: logins),
             configuration: .init(address: .hostname("127.0.0.1", port: 0)),
             services: peer.map { [$0] } ?? [],
             onServerRunning: { listening.yield($0.localAddress?.port ?? 0) },
@@ -64,21 +71,27 @@ struct ShopInstanceCommand: AsyncParsableCommand {
         Self.printLine("peak \(try ResidentMemory.peak())")
     }
 
-    private func makeCache(_ database: ShopDatabase) async throws -> (any ShopCache, CachePeer?) {
+    private func makeCache(_ database: ShopDatabase) async throws -> (any ShopCache, (any ShopSessions)?, CachePeer?) {
         switch system {
         case .peercache:
-            let peer = try ShopSettings.makePeer(seeds: seed, memoryMegabytes: memory)
-            return (EmbeddedShopCache(peer, database), peer)
+            let peer = try ShopSettings.makePeer(seeds: seed, memoryMegabytes: memory, port: peerPort, proxyPort: proxyPort)
+            return (EmbeddedShopCache(peer, database), loggedIn ? EmbeddedShopSessions(peer) : nil, peer)
         case .redisLocal:
-            return (try await TwoLevelShopCache(port: redis, database: database, capacity: localProducts), nil)
+            let cache = try await TwoLevelShopCache(port: redis, database: database, capacity: localProducts)
+            return (cache, loggedIn ? RedisShopSessions(redis: cache.redis) : nil, nil)
         case .redis:
-            return (RedisShopCache(redis: try await RedisClient(port: redis), database: database), nil)
+            let cache = RedisShopCache(redis: try await RedisClient(port: redis), database: database)
+            return (cache, loggedIn ? RedisShopSessions(redis: cache.redis) : nil, nil)
         case .dictionary:
-            return (DictionaryShopCache(database), nil)
+            return (DictionaryShopCache(database), nil, nil)
         }
     }
 
-    private static func routes(_ cache: any ShopCache, _ catalog: ShopCatalog) -> Router<BasicRequestContext> {
+    private static func routes(
+        _ cache: any ShopCache,
+        _ catalog: ShopCatalog,
+        _ sessions: (any ShopSessions)?
+    ) -> Router<BasicRequestContext> {
         @Sendable func ids(_ context: BasicRequestContext) throws -> [Int] {
             try context.parameters.require("ids").utf8.split(separator: UInt8(ascii: ",")).compactMap { Int(Substring($0)) }
         }
@@ -111,6 +124,11 @@ struct ShopInstanceCommand: AsyncParsableCommand {
                 cents += try await catalog.product(id).cents
             }
             return "\(cents)"
+        }
+        if let sessions {
+            router.post("logins/:user") { _, context in
+                try await sessions.logIn(ShopSession(user: context.parameters.require("user", as: Int.self)))
+            }
         }
         return router
     }

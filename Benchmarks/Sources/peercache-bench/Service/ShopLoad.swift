@@ -2,24 +2,70 @@ import Dispatch
 import Foundation
 import Synchronization
 
-/// Sends HTTP requests to the benchmark's shop. Each user is a thread with one blocking connection, which takes little CPU time.
+/// An HTTP request to the benchmark's shop.
+struct ShopRequest {
+    /// The method and the path.
+    var line: String
+    var sessionID: String?
+
+    var bytes: [UInt8] {
+        let cookie = sessionID.map { "Cookie: \(ShopSettings.cookiePrefix)\($0)\r\n" } ?? ""
+        return Array("\(line) HTTP/1.1\r\nHost: shop\r\n\(cookie)Content-Length: 0\r\n\r\n".utf8)
+    }
+}
+
+/// Sends HTTP requests to the benchmark's shop. Each user is a thread with blocking connections, which takes little CPU time.
 struct ShopLoad: Sendable {
-    /// Returns the method and path of a user's next request, or nil if there are no more requests.
-    typealias Requests = @Sendable (inout SplitMix) -> String?
+    /// Returns a user's next request, or nil if there are no more requests.
+    typealias Requests = @Sendable (inout SplitMix) -> ShopRequest?
+
+    /// How a request's instance is chosen.
+    enum Routing {
+        /// Each user stays on one instance.
+        case sticky
+        case random
+    }
 
     private final class Shared: Sendable {
         let isStopped = Atomic(false)
         let failures = Atomic(0)
         let latencies = Mutex(Latencies())
+        let keepsBodies: Bool
+        let bodies = Mutex<[String]>([])
+
+        init(keepsBodies: Bool) {
+            self.keepsBodies = keepsBodies
+        }
+
+        func keepBody(_ body: ArraySlice<UInt8>) {
+            guard keepsBodies else { return }
+            bodies.withLock { $0.append(String(decoding: body, as: UTF8.self)) }
+        }
     }
 
     let ports: ShopDeployment.Ports
     let users: Int
+    var routing = Routing.sticky
 
     /// Sends requests until `body` has returned. Without a body, sends all requests.
     /// - Parameter rate: The total number of requests per second, or nil to send each user's next request as soon as possible.
     func run(_ requests: @escaping Requests, rate: Double? = nil, during body: (() throws -> Void)?) throws -> (LoadResult, failures: Int) {
-        let shared = Shared()
+        try run(requests, rate: rate, Shared(keepsBodies: false), during: body)
+    }
+
+    /// Sends all requests, and returns the bodies of the successful responses in any order.
+    func responses(to requests: @escaping Requests) throws -> [String] {
+        let shared = Shared(keepsBodies: true)
+        _ = try run(requests, rate: nil, shared, during: nil)
+        return shared.bodies.withLock { $0 }
+    }
+
+    private func run(
+        _ requests: @escaping Requests,
+        rate: Double?,
+        _ shared: Shared,
+        during body: (() throws -> Void)?
+    ) throws -> (LoadResult, failures: Int) {
         let running = DispatchGroup()
         let start = Clock.nanoseconds
         for user in 0..<users {
@@ -47,9 +93,13 @@ struct ShopLoad: Sendable {
         var random = SplitMix(state: .random(in: .min ... .max))
         var latencies = Latencies()
         var due = Clock.nanoseconds
-        var current: (port: Int, connection: TextConnection)?
+        var connections = Connections(ports)
         var buffer = [UInt8](repeating: 0, count: 16_384)
-        defer { current?.connection.end() }
+        defer { connections.closeAll() }
+        if routing == .random {
+            // The p99 would otherwise be that of the new connections.
+            connections.openAll()
+        }
         while !shared.isStopped.load(ordering: .relaxed), let request = requests(&random) {
             if let interval {
                 due += UInt64(Double.random(in: 0..<2 * interval, using: &random) * 1e9)
@@ -58,21 +108,19 @@ struct ShopLoad: Sendable {
                     usleep(UInt32((due - now) / 1000))
                 }
             }
-            let port = ports.all.withLock { $0[user % $0.count] }
+            let instance = routing == .random ? Int.random(in: 0..<connections.count, using: &random) : user % connections.count
             let start = Clock.nanoseconds
             do {
-                if current?.port != port {
-                    current.take()?.connection.end()
-                }
-                let connection = try current?.connection ?? TextConnection(port: port)
-                current = (port, connection)
-                try connection.send(Array("\(request) HTTP/1.1\r\nHost: shop\r\nContent-Length: 0\r\n\r\n".utf8))
-                if try connection.receiveHTTPResponse(into: &buffer) == 200 {
+                let connection = try connections.connection(to: instance)
+                try connection.send(request.bytes)
+                let response = try connection.receiveHTTPResponse(into: &buffer)
+                if response.status == 200 {
                     latencies.record(Clock.nanoseconds - start)
+                    shared.keepBody(buffer[response.body])
                     continue
                 }
             } catch {
-                current.take()?.connection.end()
+                connections.close(instance)
             }
             shared.failures.add(1, ordering: .relaxed)
         }
@@ -80,9 +128,51 @@ struct ShopLoad: Sendable {
     }
 }
 
+/// One user's connections, with at most one to each instance.
+private struct Connections {
+    private let ports: ShopDeployment.Ports
+    private var open: [(port: Int, connection: TextConnection)?]
+
+    var count: Int { open.count }
+
+    init(_ ports: ShopDeployment.Ports) {
+        self.ports = ports
+        open = Array(repeating: nil, count: ports.all.withLock { $0.count })
+    }
+
+    /// Connects if there is no connection yet, or if the instance has been replaced.
+    mutating func connection(to instance: Int) throws -> TextConnection {
+        let port = ports.all.withLock { $0[instance] }
+        if let current = open[instance], current.port == port {
+            return current.connection
+        }
+        close(instance)
+        let connection = try TextConnection(port: port)
+        open[instance] = (port, connection)
+        return connection
+    }
+
+    /// Ignores errors, because the first request to that instance connects again and counts the failure.
+    mutating func openAll() {
+        for instance in open.indices {
+            _ = try? connection(to: instance)
+        }
+    }
+
+    mutating func close(_ instance: Int) {
+        open[instance].take()?.connection.end()
+    }
+
+    mutating func closeAll() {
+        for instance in open.indices {
+            close(instance)
+        }
+    }
+}
+
 extension TextConnection {
-    /// Reads a response that has a `Content-Length` and fits in the buffer, and returns its status code.
-    fileprivate func receiveHTTPResponse(into buffer: inout [UInt8]) throws -> Int? {
+    /// Reads a response that has a `Content-Length` and fits in the buffer, and returns its status code and its body's position.
+    fileprivate func receiveHTTPResponse(into buffer: inout [UInt8]) throws -> (status: Int?, body: Range<Int>) {
         var count = try receive(into: &buffer, at: 0)
         var end = 3
         while end >= count || buffer[end] != 10 || buffer[end - 2] != 10 {
@@ -97,6 +187,7 @@ extension TextConnection {
         while count < end + 1 + length {
             count += try receive(into: &buffer, at: count)
         }
-        return lines.first.flatMap { Int($0.dropFirst(9).prefix(3)) }
+        let status = lines.first.flatMap { Int($0.dropFirst(9).prefix(3)) }
+        return (status, end + 1..<end + 1 + length)
     }
 }

@@ -15,6 +15,14 @@ enum ShopSystem: String, CaseIterable, ExpressibleByArgument {
     var usesRedis: Bool { self == .redis || self == .redisLocal }
 }
 
+/// Who sends the shop's requests.
+enum ShopVisitors {
+    /// Each user stays on one instance, and has no session.
+    case anonymous
+    /// Every request has a session, and goes to a random instance.
+    case loggedIn
+}
+
 /// The shop's cache settings, which the `handoff` benchmark uses too.
 enum ShopSettings {
     static let ttl = Duration.seconds(3600)
@@ -23,6 +31,10 @@ enum ShopSettings {
     /// Carts have three copies and no near cache, as the manual recommends for sessions.
     static let cartOptions = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero)
     static let cartCount = 1000
+    static let sessionCount = 1000
+    static let sessionTTL = Duration.seconds(7 * 24 * 3600)
+    /// The text before the session's ID in the `Cookie` header.
+    static let cookiePrefix = "session="
 
     /// The near cache's entries get 7/64 of a peer's memory (see `MemoryBudget`).
     private static let nearBytesPerMegabyte = (1 << 20) * 7 / 64
@@ -50,9 +62,15 @@ enum ShopSettings {
         return max(1, min(capacity, products))
     }
 
-    static func makePeer(seeds: [String], memoryMegabytes: Int) throws -> CachePeer {
+    /// - Parameters:
+    ///   - seeds: The addresses of the other peers.
+    ///   - memoryMegabytes: The peer's memory in MiB.
+    ///   - port: The port to listen on, or zero for any.
+    ///   - proxyPort: The port of a proxy through which the other peers reach this one.
+    static func makePeer(seeds: [String], memoryMegabytes: Int, port: Int = 0, proxyPort: Int? = nil) throws -> CachePeer {
         var configuration = CachePeerConfiguration(cluster: "shop")
-        configuration.bind = .init(host: "127.0.0.1", port: 0)
+        configuration.bind = .init(host: "127.0.0.1", port: port)
+        configuration.advertise = proxyPort.map { .init(host: "127.0.0.1", port: $0) }
         configuration.discovery = seeds.isEmpty ? .none : .peers(seeds)
         configuration.security = .sharedSecret("a secret of the benchmark, long enough")
         configuration.memory = .megabytes(memoryMegabytes)

@@ -14,6 +14,11 @@ struct ShopTally {
         let unit: String
     }
 
+    let visitors: ShopVisitors
+    /// What the proxies added to a round trip in each turn. It is empty if the network is not delayed.
+    var addedRoundTrips: [Duration] = []
+    /// The sessions that no longer worked after a deploy.
+    var lostSessions = 0
     private(set) var requests = 0
     private var failures = 0
     private var seconds = 0.0
@@ -24,6 +29,11 @@ struct ShopTally {
     private var p99Latencies: [Double] = []
 
     var staleReads: Int { usage.staleReads }
+    var missingSessions: Int { usage.missingSessions }
+
+    init(_ visitors: ShopVisitors) {
+        self.visitors = visitors
+    }
 
     /// - Parameter before: The deployment's usage when the turn began.
     mutating func add(_ result: LoadResult, failures: Int, of deployment: ShopDeployment, since before: ShopDeployment.Usage) throws {
@@ -31,6 +41,9 @@ struct ShopTally {
         usage.cpuNanoseconds += after.cpuNanoseconds - before.cpuNanoseconds
         usage.queries += after.queries - before.queries
         usage.staleReads += after.staleReads - before.staleReads
+        usage.missingSessions += after.missingSessions - before.missingSessions
+        usage.sampledRequests += after.sampledRequests - before.sampledRequests
+        usage.waitingRequests += after.waitingRequests - before.waitingRequests
         residentBytes = deployment.residentBytes
 
         requests += result.operations
@@ -56,7 +69,20 @@ struct ShopTally {
             Figure(metric: "\(phase).memory", value: Double(residentBytes) / Double(1 << 20), unit: "MiB"),
             Figure(metric: "\(phase).queries", value: Double(usage.queries) * 1000 / count, unit: "per 1000"),
             failed,
-        ]
+        ] + networkFigures(of: phase)
+    }
+
+    private func networkFigures(of phase: ShopPhase) -> [Figure] {
+        var figures: [Figure] = []
+        if usage.sampledRequests > 0 {
+            let share = Double(usage.waitingRequests) / Double(usage.sampledRequests)
+            figures.append(Figure(metric: "\(phase).waited", value: share * 100, unit: "%"))
+        }
+        if !addedRoundTrips.isEmpty {
+            let milliseconds = addedRoundTrips.map { $0 / .milliseconds(1) }
+            figures.append(Figure(metric: "\(phase).roundTrip", value: milliseconds.median, unit: "ms"))
+        }
+        return figures
     }
 }
 
@@ -69,5 +95,17 @@ extension [ShopTally] {
             ShopTally.Figure(metric: "\(phase).staleReads", value: staleReads, unit: "reads"),
             ShopTally.Figure(metric: "\(phase).stale", value: staleReads * 1e6 / requests, unit: "per million"),
         ]
+    }
+
+    /// Adds up the missing sessions of all rounds, because a median would hide a loss in one of them.
+    func sessionFigures(of phase: ShopPhase) -> [ShopTally.Figure] {
+        guard first?.visitors == .loggedIn else { return [] }
+        let missing = Double(map(\.missingSessions).reduce(0, +))
+        var figures = [ShopTally.Figure(metric: "\(phase).missingSessions", value: missing, unit: "requests")]
+        if phase == .deploy {
+            let lost = Double(map(\.lostSessions).reduce(0, +))
+            figures.append(ShopTally.Figure(metric: "deploy.lostSessions", value: lost, unit: "sessions"))
+        }
+        return figures
     }
 }

@@ -36,6 +36,8 @@ struct TwoLevelShopCache: ShopCache {
     private let local: Local
     private let remote: RedisShopCache
 
+    var redis: RedisClient { remote.redis }
+
     init(port: Int, database: ShopDatabase, capacity: Int) async throws {
         let local = Local(capacity: capacity)
         let redis = try await RedisClient(port: port) { message in

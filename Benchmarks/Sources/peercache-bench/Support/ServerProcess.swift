@@ -51,7 +51,7 @@ final class ServerProcess: ListeningProcess {
     }
 
     /// Asks the kernel for a free port. The port is released before this method returns, but the kernel is unlikely to reuse it soon.
-    private static func freePort() throws -> Int {
+    static func freePort() throws -> Int {
         let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(descriptor) }
         var length = socklen_t(MemoryLayout<sockaddr_in>.size)
