@@ -7,20 +7,24 @@ enum Headlines {
     private static let end = "<!-- to here -->"
 
     private static let rival = [ShopSystem.redisLocal.title]
+    private static let bothRivals = rival + [ShopSystem.redis.title]
+    private static let throughputRow = Question.Row("Requests per second", "service.full.throughput", in: "logged-in", against: bothRivals)
     private static let rows = [
-        Question.Row("Requests per second", "service.full.throughput", against: rival),
-        Question.Row("CPU time per request", "service.full.cpu", against: rival),
-        Question.Row("Stale reads in all rounds", "service.full.staleReads", against: rival),
-        Question.Row("Two instances with the default memory: requests per second", "service.full.throughput", in: "pair", against: rival),
-        Question.Row("Near cache too small: requests per second", "service.large.full.throughput", in: "large", against: rival),
-        Question.Row("Deploy: requests per second", "service.deploy.throughput", against: rival),
-        Question.Row("Deploy: duration, including 8 s of fixed pauses", "service.deploy.duration", against: rival),
-        Question.Row("Deploy: stale reads in all rounds", "service.deploy.staleReads", against: rival),
+        throughputRow,
+        Question.Row("1 ms network: median latency", "service.paced.p50", in: "logged-in-latency", against: rival),
+        Question.Row("1 ms network: p99 latency", "service.paced.p99", in: "logged-in-latency", against: rival),
+        Question.Row("1 ms network: requests that wait for it", "service.paced.waited", in: "logged-in-latency", against: rival),
+        Question.Row("Two instances, default memory: requests per second", "service.full.throughput", in: "logged-in-pair", against: rival),
+        Question.Row("Near cache too small: requests per second", "service.large.full.throughput", in: "logged-in-large", against: rival),
+        Question.Row("Memory of all processes", "service.full.memory", in: "logged-in", against: rival),
+        Question.Row("Deploy: requests per second", "service.deploy.throughput", in: "logged-in-deploy", against: rival),
+        Question.Row("Deploy: duration, including 8 s of fixed pauses", "service.deploy.duration", in: "logged-in-deploy", against: rival),
+        Question.Row("Without logins: requests per second", "service.full.throughput", against: rival),
     ]
 
-    /// Replaces the text between the two marker comments of a page. Does nothing if the service has not been measured.
+    /// Replaces the text between the two marker comments of a page. Does nothing if the logged-in shop has not been measured.
     static func write(_ results: ResultsPage, into path: String) throws {
-        guard let throughput = results.answers(to: Question.service.rows).first else { return }
+        guard let throughput = results.answers(to: [throughputRow]).first else { return }
         let url = URL(filePath: path)
         let page = try String(contentsOf: url, encoding: .utf8)
         guard let start = page.range(of: begin), let stop = page.range(of: end, range: start.upperBound..<page.endIndex) else {
@@ -28,7 +32,7 @@ enum Headlines {
         }
         let others = throughput.others.map { ", \($0.peer ?? "") \(Report.text($0.peerValue ?? 0))" }
         let summary = "Requests per second: PeerCache \(Report.text(throughput.own.value))" + others.joined()
-        let chart = "![\(summary)](Benchmarks/Charts/service.svg)\n"
+        let chart = "![\(summary)](Benchmarks/Charts/logged-in.svg)\n"
         let table = ResultsPage.table(of: results.answers(to: rows))
         let origin = results.origin(of: Set(rows.map(\.comparison)))
         let text = "\n\(chart)\n\(table)\n\(origin)\n"

@@ -44,15 +44,69 @@ struct Question {
 
 extension Question {
     static let all = [
-        service, pairService, largeService, local, owned, remote, many, writes, codecs, features, redisPort, store, footprint, hitRatio,
-        changes, handoff, failures, size,
+        loggedIn, loggedInVariants, service, pairService, largeService, local, owned, remote, many, writes, codecs, features, redisPort,
+        store, footprint, hitRatio, changes, handoff, failures, size,
     ]
 
     private static let redis = ["redis"]
     private static let shops = [ShopSystem.redisLocal, .redis, .dictionary].map(\.title)
 
-    static let service = Question(
-        title: "How fast is a real service?",
+    static let loggedIn = Question(
+        title: "How fast is a service whose users are logged in?",
+        method: """
+            Four instances of a Hummingbird shop serve product pages and lists. Every request goes to a random instance and loads a \
+            session, and 4 % change it. The same application runs on PeerCache, on one Redis server, and on Redis with a local cache of \
+            decoded products. Throughput is measured at full load on the loopback interface. Latency is measured at 1,000 requests per \
+            second, with 1 ms added to each round trip between instances and to Redis. [The method](README.md#the-logged-in-shop) has \
+            the details.
+            """,
+        chart: "logged-in",
+        rows: [
+            Row("Requests per second", "service.full.throughput", in: "logged-in", against: shops, isCharted: true),
+            Row("Median latency over a 1 ms network", "service.paced.p50", in: "logged-in-latency", against: shops, isCharted: true),
+            Row("p99 latency over a 1 ms network", "service.paced.p99", in: "logged-in-latency", against: shops, isCharted: true),
+            Row("1 ms network: measured round trip", "service.paced.roundTrip", in: "logged-in-latency", against: shops),
+        ] + sessionRows("1 ms network", "service.paced", in: "logged-in-latency")
+            + [Row("Full load: CPU per request", "service.full.cpu", in: "logged-in", against: shops)]
+            + [Row("Full load: memory of all processes at the end", "service.full.memory", in: "logged-in", against: shops)]
+            + sessionRows("Full load", "service.full", in: "logged-in")
+    )
+
+    private static let loggedInVariants = Question(
+        title: "What about logged-in users with two instances, large data or a deploy?",
+        method: """
+            The logged-in shop runs at full load in three more ways: as two instances with the default 64 MiB each, with products that \
+            are five times as large as the near cache's own share, and while its four instances are replaced one at a time.
+            """,
+        rows: [
+            ("Two instances", "service.full", "logged-in-pair"),
+            ("Large data", "service.large.full", "logged-in-large"),
+            ("Rolling deploy", "service.deploy", "logged-in-deploy"),
+        ]
+        .flatMap(loggedInRows) + [
+            Row("Rolling deploy: duration", "service.deploy.duration", in: "logged-in-deploy", against: shops),
+            Row("Rolling deploy: lost sessions in all rounds", "service.deploy.lostSessions", in: "logged-in-deploy", against: shops),
+        ]
+    )
+
+    private static func loggedInRows(_ title: String, _ phase: String, in comparison: String) -> [Row] {
+        [
+            Row("\(title): requests per second", "\(phase).throughput", in: comparison, against: shops),
+            Row("\(title): p99 latency", "\(phase).p99", in: comparison, against: shops),
+        ] + sessionRows(title, phase, in: comparison)
+    }
+
+    private static func sessionRows(_ title: String, _ phase: String, in comparison: String) -> [Row] {
+        [
+            Row("\(title): requests that waited for the network", "\(phase).waited", in: comparison, against: shops),
+            Row("\(title): stale reads of products in all rounds", "\(phase).staleReads", in: comparison, against: shops),
+            Row("\(title): missing sessions in all rounds", "\(phase).missingSessions", in: comparison, against: shops),
+            Row("\(title): failed requests in the worst round", "\(phase).failed", in: comparison, against: shops, showing: .maximum),
+        ]
+    }
+
+    private static let service = Question(
+        title: "How fast is a service without logins?",
         method: """
             Four instances of a Hummingbird shop serve product pages, lists and carts to 32 users, and 5 % of the requests write. The \
             same application runs on PeerCache, on one Redis server, and on Redis with a local cache of decoded products. All products \
