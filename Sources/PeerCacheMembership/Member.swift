@@ -64,13 +64,6 @@ extension Member {
     /// If two processes share an ID, they can issue different records with the same incarnation. The merge then keeps the record that
     /// arrived first, and ``GossipMachine/handleUpdateAboutSelf(_:)`` resolves the conflict.
     func merged(with other: Member) -> Member {
-        var result = mergedByPrecedence(with: other)
-        // Older versions drop this field when they forward a record.
-        result.record.configuredWeight = max(record.configuredWeight, other.record.configuredWeight)
-        return result
-    }
-
-    private func mergedByPrecedence(with other: Member) -> Member {
         let newer = other.record.incarnation > record.incarnation ? other : self
         if status == .left || other.status == .left {
             return Member(newer.record, status: .left, since: max(leftAt, other.leftAt))

@@ -20,8 +20,7 @@ package struct MemberRecord: Hashable, Sendable {
     package var region = ""
     /// The peer's relative share of the slots, 0...1,000. A peer with weight 0 holds no slots.
     package var weight: UInt16 = 1
-    /// The weight that the peer has unless it withholds it (`ownership.md, "Withheld weight"`). It never changes. It is zero if the peer's
-    /// version does not announce it.
+    /// The weight that the peer has unless it withholds it (`ownership.md, "Withheld weight"`). It never changes.
     package var configuredWeight: UInt16 = 0
     /// Application-defined data. At most 512 bytes.
     package var metadata: [UInt8] = []
@@ -50,7 +49,6 @@ extension MemberRecord {
         var same = other
         same.incarnation = incarnation
         same.hlc = hlc
-        same.configuredWeight = configuredWeight
         if withholdsWeight || other.withholdsWeight {
             same.weight = weight
         }

@@ -38,9 +38,6 @@ package struct MembershipView: Hashable, Sendable {
         }
     }
 
-    /// Whether another owner's version knows nothing of withheld weights. It would not count such a member as a voter. O(members).
-    package var hasOwnerOfOlderVersion: Bool { placed.contains { $0.id != me && $0.configuredWeight == 0 } }
-
     /// Looks up a member by binary search. O(log members).
     package func member(_ id: PeerID) -> Member? {
         let index = members.partitioningIndex { $0.record.id >= id }

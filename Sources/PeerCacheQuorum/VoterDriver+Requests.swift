@@ -28,10 +28,6 @@ extension VoterDriver {
 
     /// Fetches one transfer batch, and applies it to the store.
     private func pull(_ request: PullRequest, for sizes: QuorumSizes, from other: PeerID) async -> VoterMachine.Response {
-        var request = request
-        // Version 0.5.0 ignores the quorum sizes, and sends every cache that is not skipped.
-        let skipped = replicator.slotExchange.skippedCaches(in: request.slots, quorumSizes: sizes)
-        request.skipped = skipped.filter { caches.carriedCache(named: String(decoding: $0.name, as: UTF8.self), with: sizes) == nil }
         let message = Message(.pull(allowsExpired: true, quorumSizes: sizes), body: PayloadEncoder.pull(request))
         let response = await cluster.call(other, message, timeout: Replicator.requestTimeout)
         guard case .body(let body) = response else { return .none }

@@ -180,7 +180,7 @@ struct CacheHosting: Plugin {
         }
     }
 
-    /// A version announces that it replaces its own base name, which concerns only older peers.
+    /// A peer of 0.6.0 announces that a version replaces its own base name, which must not create a link.
     private func replacedName(in cache: WireCache, named name: String) -> String? {
         guard let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty else { return nil }
         return replaced == CacheName.base(of: name) ? nil : replaced
@@ -202,11 +202,7 @@ extension WireCache {
     fileprivate init(_ cache: UntypedCache, inputs: [String]? = nil) {
         let options = cache.descriptor.options
         let types = cache.descriptor.types
-        var replaces = types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.baseName) : options.replaces
-        // An older peer does not know versions, but it links a cache to the one that it replaces.
-        if replaces == nil, cache.descriptor.isVersion {
-            replaces = cache.baseName
-        }
+        let replaces = types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.baseName) : options.replaces
         self.init(
             name: cache.descriptor.nameBytes,
             type: cache.descriptor.typeFingerprint,

@@ -78,7 +78,7 @@ struct RateLimitClient: Sendable {
         }
     }
 
-    /// Counts at an owner that runs an older version or has not created any limiter. This is just as exact, but needs two round trips.
+    /// Counts at an owner that has not created any limiter. This is just as exact, but needs two round trips.
     private func update(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
         try await cache.client.change(key.bytes, waiting: .unlessSlow()) { stored in
             let outcome = RateWindow.take(request, from: stored, now: cluster.time)
@@ -107,10 +107,6 @@ struct RateLimitClient: Sendable {
             case .body(let bytes):
                 guard let answer = RateLimitAnswer(bytes) else {
                     throw cache.descriptor.error(of: .rejected(.malformed), from: owner)
-                }
-                // Only an owner that predates refunds denies one.
-                if request.isRefund, !answer.isAllowed {
-                    return .done(nil)
                 }
                 return .done(answer)
             case .rejected(.unsupported):

@@ -17,8 +17,7 @@ struct RateLimitRequest: Sendable {
 
     var isRefund: Bool { refund > 0 }
 
-    /// The request that gives this request's cost back. Its own cost exceeds every limit, so an owner that predates refunds denies it and
-    /// changes nothing.
+    /// The request that gives this request's cost back.
     var asRefund: RateLimitRequest { RateLimitRequest(limit: limit, period: period, cost: .max, refund: cost) }
 }
 

@@ -111,7 +111,7 @@ extension Replicator {
     }
 
     private func serveVoter(_ pull: PullRequest, _ reply: Reply, sizes: QuorumSizes) {
-        // A voter that knows one of these caches with other options asks to skip it, but needs the stamps for its watermarks.
+        // A voter of 0.6.0 asks to skip a cache that it knows with other options, but needs the stamps for its watermarks.
         var pull = pull
         pull.skipped = []
         guard let batch = voterExchange(for: sizes).transferBatch(pull, withExpired: true) else {

@@ -19,7 +19,6 @@ package struct OwnershipMachine: Sendable {
     package enum Reason: String, Sendable {
         case ready = "this peer is healthy and ready"
         case tooFewOwners = "too few other peers own keys"
-        case olderVersion = "another peer runs an older version"
         case noEstablishedOwner = "there is no established owner to copy from"
         case copyStalled = "copying made no progress"
     }
@@ -98,7 +97,7 @@ package struct OwnershipMachine: Sendable {
     // MARK: Copying first
 
     private mutating func join(_ situation: OwnershipSituation, now: MonotonicTime) -> Effect? {
-        if now - joinedAt < Self.memberTableDelay, situation.hasEstablishedOwner, !situation.hasOwnerOfOlderVersion {
+        if now - joinedAt < Self.memberTableDelay, situation.hasEstablishedOwner {
             return nil
         }
         if let reason = reasonToSkipCopying(situation) {
@@ -116,9 +115,6 @@ package struct OwnershipMachine: Sendable {
     }
 
     private func reasonToSkipCopying(_ situation: OwnershipSituation) -> Reason? {
-        if situation.hasOwnerOfOlderVersion {
-            return .olderVersion
-        }
         if hasSteppedBack {
             return situation.hasTooFewOwners ? .tooFewOwners : nil
         }
@@ -167,7 +163,7 @@ package struct OwnershipMachine: Sendable {
 
     private mutating func stepBackIfSick(_ situation: OwnershipSituation, ownedFor: TimeSpan, now: MonotonicTime) -> Effect? {
         guard situation.isSick, situation.holdsLease, situation.ownsSlots else { return nil }
-        guard !situation.hasTooFewOwners, !situation.hasOwnerOfOlderVersion, !situation.isAnyWeightWithheld else { return nil }
+        guard !situation.hasTooFewOwners, !situation.isAnyWeightWithheld else { return nil }
         if ownedFor >= Self.relapseWindow {
             backoff = .zero
         }
@@ -179,9 +175,6 @@ package struct OwnershipMachine: Sendable {
     private mutating func returnIfDue(_ situation: OwnershipSituation, healthyFor: TimeSpan, now: MonotonicTime) -> Effect? {
         if situation.hasTooFewOwners {
             return takeWeight(.tooFewOwners, now: now)
-        }
-        if situation.hasOwnerOfOlderVersion {
-            return takeWeight(.olderVersion, now: now)
         }
         // Reports arrive with renewals, so their absence means nothing without the lease.
         if situation.isSick || !situation.holdsLease {

@@ -30,8 +30,6 @@ package struct OwnershipSituation: Sendable {
 
     var hasTooFewOwners: Bool { otherOwners.count < copies }
 
-    var hasOwnerOfOlderVersion: Bool { view.hasOwnerOfOlderVersion }
-
     var isAnyWeightWithheld: Bool { view.potentialOwners.contains(where: \.withholdsWeight) }
 
     // MARK: Joining

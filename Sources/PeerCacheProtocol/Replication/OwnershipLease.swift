@@ -339,9 +339,7 @@ package struct OwnershipLease: Sendable {
         }
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
         guard hasLease || isStarting else { return }
-        // All members must count the same voters, and older versions do not count a member that withholds its weight.
-        let newVoters = view.hasOwnerOfOlderVersion ? view.placed : view.potentialOwners
-        for member in newVoters where !members.contains(member.id) {
+        for member in view.potentialOwners where !members.contains(member.id) {
             members[member.id] = Voter(renewedAt: inherited)
         }
     }

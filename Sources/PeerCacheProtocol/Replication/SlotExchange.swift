@@ -120,13 +120,12 @@ package final class SlotExchange {
         return HeldEntries(in: store, for: request, modes: modes, now: now, skipped: skipped, isStrict: isStrict)
     }
 
-    /// Returns the caches whose entries this peer would discard from a batch of these slots.
-    /// - Parameter quorumSizes: Identifies the strict caches that the batch is for, or is `nil` for the primary-backup caches.
-    package func skippedCaches(in slots: [Slot], quorumSizes: QuorumSizes? = nil) -> [PullRequest.SkippedCache] {
+    /// Returns the caches whose entries this peer would discard from a primary-backup batch of these slots.
+    package func skippedCaches(in slots: [Slot]) -> [PullRequest.SkippedCache] {
         let ranks = slots.map { placement.rank(of: ownIndex, in: $0) }
         var skipped: [PullRequest.SkippedCache] = []
         for cache in caches where skipped.count < PullRequest.skippedMax {
-            let positions = Self.skippedPositions(of: cache, ranks: ranks, quorumSizes: quorumSizes)
+            let positions = Self.skippedPositions(of: cache, ranks: ranks)
             if positions != 0 {
                 skipped.append(PullRequest.SkippedCache(name: cache.name, positions: positions))
             }
@@ -134,10 +133,8 @@ package final class SlotExchange {
         return skipped
     }
 
-    private static func skippedPositions(of cache: Cache, ranks: [UInt8], quorumSizes: QuorumSizes?) -> UInt64 {
-        guard cache.quorumSizes == quorumSizes else { return .max }
-        // A voter's pull is not tied to a placement, so its ranks may change before the batch arrives.
-        guard quorumSizes == nil else { return 0 }
+    private static func skippedPositions(of cache: Cache, ranks: [UInt8]) -> UInt64 {
+        guard cache.quorumSizes == nil else { return .max }
         var positions: UInt64 = 0
         for (position, rank) in ranks.enumerated() where !Rank.isStored(copies: cache.copies, at: rank) {
             positions |= 1 << position
@@ -146,12 +143,11 @@ package final class SlotExchange {
     }
 
     /// Whether this peer now needs entries that its request has skipped, because the placement or a cache's options have changed since.
-    private func needsSkippedEntries(of request: PullRequest, quorumSizes: QuorumSizes?) -> Bool {
+    private func needsSkippedEntries(of request: PullRequest) -> Bool {
         let ranks = request.slots.map { placement.rank(of: ownIndex, in: $0) }
         return request.skipped.contains { skipped in
-            // A voter's exchange lacks the caches that the voter does not need.
-            guard let index = byName[skipped.name], let cache = self[index] else { return quorumSizes == nil }
-            let neededPositions = ~Self.skippedPositions(of: cache, ranks: ranks, quorumSizes: quorumSizes)
+            guard let index = byName[skipped.name], let cache = self[index] else { return true }
+            let neededPositions = ~Self.skippedPositions(of: cache, ranks: ranks)
             return skipped.positions & neededPositions != 0
         }
     }
@@ -164,7 +160,7 @@ package final class SlotExchange {
         held: HeldEntries = HeldEntries(),
         unseenRemovals: [Slot: ClockReading] = [:]
     ) -> TransferBatchResult? {
-        guard !needsSkippedEntries(of: request, quorumSizes: nil) else { return nil }
+        guard !needsSkippedEntries(of: request) else { return nil }
         var batchContext = context(for: .takeoverOrCopy)
         batchContext.unseenRemovals = unseenRemovals
         return try? store.apply(
@@ -177,10 +173,9 @@ package final class SlotExchange {
         )
     }
 
-    /// Applies a batch to the strict caches that have these quorum sizes. Returns `nil` if it is malformed or must be requested again.
+    /// Applies a batch to the strict caches that have these quorum sizes. Returns `nil` if it is malformed.
     package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, quorumSizes: QuorumSizes) -> TransferBatchResult? {
-        guard !needsSkippedEntries(of: request, quorumSizes: quorumSizes) else { return nil }
-        return try? store.merge(batch, request: request, isPossiblyStale: true, context(for: .voterMerge(quorumSizes)))
+        try? store.merge(batch, request: request, isPossiblyStale: true, context(for: .voterMerge(quorumSizes)))
     }
 
     /// The reason why a batch is applied, which determines the caches that it affects.

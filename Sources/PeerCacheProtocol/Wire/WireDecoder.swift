@@ -113,8 +113,7 @@ package final class WireDecoder {
         request.flags = RequestFlags(rawValue: message.flags).intersection(.all)
         request.chunkedBytes = try chunkedBytes(message.chunked)
         request.lease = message.lease
-        // Version 0.4.0 repeats the lease in `placement`, in both requests and responses.
-        request.placement = request.lease == 0 ? message.placement : 0
+        request.placement = message.placement
         request.quorumCode = message.quorum_code
         request.expectedStamp = Stamp(clock: ClockReading(rawValue: message.expected_clock), origin: message.expected_origin)
         if message.trace.len <= WireLimits.traceBytesMax {
@@ -139,7 +138,7 @@ package final class WireDecoder {
         response.isCutOff = message.cut_off != 0
         response.sickFor = .milliseconds(Int64(clamping: message.sick_for_ms))
         response.lease = message.lease
-        response.placement = response.lease == 0 ? message.placement : 0
+        response.placement = message.placement
         response.nearNumber = message.near_number
         response.sourceVersion = message.source_version
         response.replicatedThrough = ClockReading(rawValue: message.replicated_through)

@@ -59,18 +59,6 @@ import Testing
         }
     }
 
-    /// An owner that predates refunds reads only the first three fields. Its denial makes the caller use an update instead.
-    @Test func olderOwnerDeniesARefundWithoutWriting() throws {
-        let refund = RateLimitRequest(limit: UInt64(Int.max), period: .milliseconds(1000), cost: 1).asRefund
-        let decoded = Array(refund.bytes.prefix(24)).withUnsafeBytes { RateLimitRequest($0) }
-        let request = try #require(decoded)
-        let outcome = RateWindow.take(request, from: nil, now: WallTime(milliseconds: 7))
-        #expect(!outcome.answer.isAllowed)
-        if case .some = outcome.content {
-            Issue.record("The owner has stored a window.")
-        }
-    }
-
     @Test func decisionTellsWhetherWaitingCanHelp() async throws {
         let limiter = logins(try CachePeer.alone())
         let tooLarge = await limiter.take("ada", cost: 6)

@@ -166,7 +166,7 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
         }
     }
 
-    /// A peer without the plug-in answers `unsupported`, like a peer that runs an older version.
+    /// A peer without the plug-in answers `unsupported`.
     @Test(arguments: [false, true])
     func limitIsExactIfTheOwnerHasNotCreatedTheLimiter(hasOtherLimiter: Bool) async throws {
         try await withTestCluster(3) { cluster in

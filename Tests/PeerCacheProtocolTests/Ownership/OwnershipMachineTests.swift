@@ -30,7 +30,6 @@ import Testing
             withoutLease,
             situation(isSick: true, copies: 5),
             situation(isSick: true) { $0[1].record.weight = 0 },
-            situation(isSick: true) { $0[1].record.configuredWeight = 0 },
         ]
         for situation in situations {
             var machine = OwnershipMachine()
@@ -133,18 +132,6 @@ import Testing
         var lease = OwnershipLease(me: view.me, duration: .seconds(3), writeDuration: .seconds(1), isolationTimeout: .seconds(30))
         lease.update(view, now: .zero)
         #expect(lease.voters.count == 4)
-    }
-
-    @Test func memberThatWithholdsItsWeightIsNoVoterBesideAnOlderOwner() {
-        let mixed = situation { members in
-            members[1].record.weight = 0
-            members[2].record.configuredWeight = 0
-        }
-        let view = mixed.view
-        var lease = OwnershipLease(me: view.me, duration: .seconds(3), writeDuration: .seconds(1), isolationTimeout: .seconds(30))
-        lease.update(view, now: .zero)
-        #expect(lease.voters.count == 3)
-        #expect(!lease.voters.contains(view.members[1].record.id))
     }
 
     @Test(arguments: [(isSick: true, holdsLease: true), (false, false)])

@@ -141,29 +141,6 @@ import Testing
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 27, 28, 29, 30, 5])
     }
 
-    /// Version 0.4.0 sends a lease in both the `lease` and the `placement` field.
-    @Test func leaseRepeatedInPlacementFieldIsIgnored() throws {
-        var fill = OwnedRequest(kind: .endLease)
-        var load = OwnedResponse(id: 1, status: .load)
-        fill.lease = 5
-        load.lease = 6
-        var payload = SampleFrame.payload(of: [.request(fill), .response(load)], reading: ClockReading(rawValue: 7))
-        var empty = Peercache__PeerFrame()
-        peercache__peer_frame__init(&empty)
-        let message = try #require(protobuf_c_message_unpack(empty.base.descriptor, nil, payload.count, payload))
-        defer { protobuf_c_message_free_unpacked(message, nil) }
-        let frame = UnsafeRawPointer(message).load(as: Peercache__PeerFrame.self)
-        let request = try #require(frame.requests[0])
-        let response = try #require(frame.responses[0])
-        #expect(request.pointee.lease == 5)
-        #expect(response.pointee.lease == 6)
-        request.pointee.placement = 5
-        response.pointee.placement = 6
-        payload = [UInt8](repeating: 0, count: protobuf_c_message_get_packed_size(message))
-        #expect(protobuf_c_message_pack(message, &payload) == payload.count)
-        #expect(SampleFrame.decode(payload) == .success([.request(fill), .response(load)]))
-    }
-
     /// Version 0.4.0 sends a tagged value either in field 3 with short tags in field 8, or in field 61 with the kind of a tombstone.
     @Test(arguments: [[0x1A, 1, 42, 0x42, 4, 7, 0, 0, 0], [0x38, 1, 0xEA, 0x03, 1, 42]] as [[UInt8]])
     func taggedEntryOfReleasedRevisionIsDecoded(valueFields: [UInt8]) throws {

@@ -74,7 +74,6 @@ package struct RandomMessages {
         if random.next() % 8 == 0 {
             request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1)
         }
-        // Never set both the lease and the placement, because earlier library versions read the lease from the placement field.
         if request.kind == .endLease {
             request.lease = max(1, number(using: &random))
         } else {
