@@ -4,9 +4,9 @@ internal import PeerCacheEngine
 extension Cache {
     /// Removes the value of a key that has changed in the data source, and confirms that it is gone.
     ///
-    /// After this returns, no serving peer returns the old value or a value derived from it, except from its near cache for at most
-    /// ``CacheOptions/nearFor``. The replicas and the tier have the removal, and no running load can store the old value. Other regions
-    /// are notified, but the call does not wait for them. See `InvalidationReference.md, "Confirmed invalidations"`.
+    /// After this returns, no serving peer returns the old value or a value derived from it. The near caches, the replicas and the tier
+    /// have the removal, and no running load can store the old value. Other regions are notified, but the call does not wait for them.
+    /// See `InvalidationReference.md, "Confirmed invalidations"` for the exceptions.
     ///
     /// - Throws: ``PeerCacheError`` as soon as a peer that has to confirm is slow or unreachable, if the tier is down, or if this peer is
     ///   in a minority. The healthy peers still receive the invalidation. It is not retried in the background, so repeat the call.

@@ -26,8 +26,8 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// Creates a driver and registers its cache with the peer.
     /// - Parameters:
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` only if it is zero. By default, values
-    ///     survive a crash, because each has three replicas and two must acknowledge a write. If the cache is strict,
+    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` only if it is zero. By default,
+    ///     values survive a crash, because each has three replicas and two must acknowledge a write. If the cache is strict,
     ///     ``create(key:value:expires:)`` always throws, and ``set(key:value:expires:)`` throws if `expires` is nil.
     public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {
         self.init(peer, name: name, options: options, sessionKeyPrefix: Self.defaultSessionKeyPrefix)

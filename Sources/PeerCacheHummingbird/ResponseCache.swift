@@ -80,7 +80,7 @@ public struct ResponseCache: Sendable {
         }
     }
 
-    /// Removes the page for a URL, with all its variants, on all instances. Near caches can serve it for a few more milliseconds.
+    /// Removes the page for a URL, with all its variants, on all instances. When this returns, no healthy instance serves it.
     /// - Parameters:
     ///   - path: The path and query as they appear in the request, such as `/products?page=2`.
     ///   - host: The value of the clients' `Host` header, including any port. It is case-insensitive.

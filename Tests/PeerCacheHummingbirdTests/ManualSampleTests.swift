@@ -84,7 +84,7 @@ import Testing
     }
 
     @Test func defaultCacheOnlyAndStrictCachesServeReads() async throws {
-        // May be briefly stale. A lost value is loaded again.
+        // May be stale during a failure. A lost value is loaded again.
         let users = peer.cache("users", key: Int.self, value: User.self) { id in try await database.user(id) }
 
         // A write survives the crash of one instance out of three or more.

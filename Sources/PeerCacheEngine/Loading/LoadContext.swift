@@ -1,7 +1,7 @@
 /// A task-local marker that is set while a loader runs. A cache read uses it to detect that its caller is a loader.
 ///
-/// A loader's reads bypass the near cache. A near-cache entry is stale for only a few milliseconds, but a value that a loader computes from
-/// that entry would be stored for its whole TTL. ``NestedBatchRead`` also uses the marker to prevent deadlocks.
+/// A loader's reads bypass the near cache. A near-cache entry can be stale while a change is running, and a value that a loader computes
+/// from that entry would be stored for its whole TTL. ``NestedBatchRead`` also uses the marker to prevent deadlocks.
 package final class LoadContext: Sendable {
     /// How deeply this loader is nested in other loaders of this process. The outermost loader has depth 1.
     package let depth: Int
