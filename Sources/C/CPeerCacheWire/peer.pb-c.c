@@ -1596,7 +1596,7 @@ const ProtobufCMessageDescriptor peercache__slot_report_request__descriptor =
   (ProtobufCMessageInit) peercache__slot_report_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__slot_report_response__field_descriptors[5] =
+static const ProtobufCFieldDescriptor peercache__slot_report_response__field_descriptors[4] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1646,32 +1646,20 @@ static const ProtobufCFieldDescriptor peercache__slot_report_response__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    NULL, /* CODE_SIZE */
-    72,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Peercache__SlotReportResponse, read_lease_left_ms),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const ProtobufCIntRange peercache__slot_report_response__number_ranges[3 + 1] =
 {
   { 4, 0 },
   { 50, 1 },
   { 70, 2 },
-  { 0, 5 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor peercache__slot_report_response__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__SlotReportResponse),
-  5,
+  4,
   peercache__slot_report_response__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__slot_report_response__number_ranges,

@@ -20,7 +20,7 @@ final class InvalidationSender: Sendable {
 
     /// An invalidation that a reader has not acknowledged.
     struct Unacknowledged: Sendable {
-        /// The reader, or `nil` for the readers of a previous owner. This peer cannot ask those, and can only outlast them.
+        /// The reader, or `nil` for the readers of a previous owner. This peer cannot ask those.
         let reader: PeerID?
         let notice: ReaderLedger.Notice
     }
@@ -37,8 +37,8 @@ final class InvalidationSender: Sendable {
         var readers = SortedMap<PeerID, Reader>()
         /// The number of readers that were ever added. It selects the next reader's bit.
         var addedCount: UInt64 = 0
-        /// The readers of previous owners that may not know that their slots have moved.
-        var inherited: NearExposure?
+        /// The last confirmation for any reader of a previous owner that may not know that slots have moved. Its read lease has ended.
+        var inherited: MonotonicTime?
 
         var hasUnacknowledged: Bool {
             inherited != nil || readers.values.contains { $0.ledger.unacknowledged(.all) != nil }
@@ -88,10 +88,10 @@ final class InvalidationSender: Sendable {
         }
     }
 
-    /// Takes on the lagging readers of an owner whose slots this peer may be about to serve.
-    func inherit(_ exposure: NearExposure) {
+    /// Takes on a lagging reader of an owner whose slots this peer may be about to serve.
+    func inheritReader(confirmedAt: MonotonicTime) {
         state.withLock { state in
-            state.inherited = exposure.union(state.inherited ?? exposure)
+            state.inherited = max(confirmedAt, state.inherited ?? confirmedAt)
             hasUnacknowledged.store(true, ordering: .releasing)
         }
     }
@@ -159,7 +159,7 @@ final class InvalidationSender: Sendable {
                 reader.ledger.unacknowledged(scope).map { Unacknowledged(reader: peer, notice: $0) }
             }
             if let inherited = state.inherited {
-                found.append(Unacknowledged(reader: nil, notice: ReaderLedger.Notice(exposure: inherited)))
+                found.append(Unacknowledged(reader: nil, notice: ReaderLedger.Notice(exposure: NearExposure(confirmedAt: inherited))))
             }
             return found
         }
@@ -186,7 +186,7 @@ final class InvalidationSender: Sendable {
         let lagging = state.withLock { state in
             // A reader that was wrongly declared dead can use its entries until its lease ends.
             state.readers.removeAll { peer, reader in gone.contains(peer) && reader.ledger.exposure.leaseEnd <= now }
-            if let inherited = state.inherited, now - inherited.confirmedAt > Self.inheritedFor {
+            if let inherited = state.inherited, now - inherited > Self.inheritedFor {
                 state.inherited = nil
             }
             hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)

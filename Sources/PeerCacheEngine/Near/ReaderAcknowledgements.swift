@@ -42,11 +42,10 @@ final class ReaderAcknowledgements: Sendable {
         return request(invalidations, waiting: wait)
     }
 
-    /// Returns the exposure of the readers that have not acknowledged a loss of slots, or `nil` if all have.
-    func exposureOfLostSlots() -> NearExposure? {
-        let exposures = unacknowledged(.slots).map(\.notice.exposure)
-        guard let first = exposures.first else { return nil }
-        return exposures.reduce(first) { $0.union($1) }
+    /// Returns how long ago a reader that has not acknowledged a loss of slots last had its entries confirmed, or `nil` if all have.
+    func laggingReaderConfirmedAgo() -> TimeSpan? {
+        guard let confirmedAt = unacknowledged(.slots).map(\.notice.exposure.confirmedAt).max() else { return nil }
+        return max(.zero, ClusterClock.monotonicNow - confirmedAt)
     }
 
     private func unacknowledged(_ scope: ReaderLedger.Scope) -> [Unacknowledged] {

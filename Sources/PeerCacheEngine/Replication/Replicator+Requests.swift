@@ -28,8 +28,8 @@ extension Replicator {
             let result = report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
             if case .reported(let slotReport) = result {
                 applyMissedRemovals(after: slotReport, by: other)
-                if let readers = slotReport.laggingReaders {
-                    coherence.sender.inherit(NearExposure(readers, now: ClusterClock.monotonicNow))
+                if let age = slotReport.laggingReaderConfirmedAgo {
+                    coherence.sender.inheritReader(confirmedAt: ClusterClock.monotonicNow - age)
                 }
             }
             return result

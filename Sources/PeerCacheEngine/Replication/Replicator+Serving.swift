@@ -43,20 +43,26 @@ extension Replicator {
                 handle(.missed(slots, reportedBy: requester))
             }
             guard var report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
-            report.laggingReaders = coherence.acknowledgements.exposureOfLostSlots()?.relative(to: ClusterClock.monotonicNow)
+            report.laggingReaderConfirmedAgo = coherence.acknowledgements.laggingReaderConfirmedAgo()
             return slotExchange.encode(report)
         }
-        // The requester does not know this peer's readers, so the healthy ones must drop the lost slots before it can acknowledge a write.
+        // The requester does not know this peer's readers, so it must not serve until they have dropped the slots or lost their leases.
         @Sendable func respondAfterReaders() {
             guard cluster.routing.digest == placement else {
                 reply.send(cluster.notOwner)
                 return
             }
-            guard let readers = coherence.acknowledgements.request(.slots, waiting: .whileAnswering(nearFor: .zero)) else {
+            guard let readers = coherence.acknowledgements.request(.slots, waiting: .untilLeaseEnds) else {
                 respondInTask(reply, callers: callers, makeBody: makeBody)
                 return
             }
-            readers.whenFinished { [self] _ in respondInTask(reply, callers: callers, makeBody: makeBody) }
+            readers.whenFinished { [self] outcome in
+                if outcome == .interrupted {
+                    reply.send(cluster.notOwner)
+                } else {
+                    respondInTask(reply, callers: callers, makeBody: makeBody)
+                }
+            }
         }
 
         let currentDigest = cluster.routing.digest

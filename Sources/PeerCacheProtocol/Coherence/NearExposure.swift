@@ -6,34 +6,12 @@ package import PeerCacheCore
 /// carry that number, so the reader drops the entries before it uses them.
 package struct NearExposure: Hashable, Sendable {
     /// When the owner last sent the reader a value or a confirmation. An ordinary entry expires at most `nearFor` later.
-    package var confirmedAt = MonotonicTime.distantPast
+    package var confirmedAt: MonotonicTime
     /// When the reader's read lease ends.
-    package var leaseEnd = MonotonicTime.distantPast
+    package var leaseEnd: MonotonicTime
 
-    /// An exposure as another peer receives it. The time in transit only makes it last longer there.
-    package struct Relative: Hashable, Sendable {
-        package var confirmedAgo: TimeSpan
-        package var leaseLeft: TimeSpan
-    }
-
-    package init() {}
-
-    package init(_ relative: Relative, now: MonotonicTime) {
-        confirmedAt = now - relative.confirmedAgo
-        if relative.leaseLeft > .zero {
-            leaseEnd = now + min(relative.leaseLeft, NearLease.readLeaseMax)
-        }
-    }
-
-    package func relative(to now: MonotonicTime) -> Relative {
-        Relative(confirmedAgo: max(.zero, now - confirmedAt), leaseLeft: max(.zero, leaseEnd - now))
-    }
-
-    /// Returns an exposure that lasts as long as either of the two.
-    package func union(_ other: NearExposure) -> NearExposure {
-        var result = self
-        result.confirmedAt = max(confirmedAt, other.confirmedAt)
-        result.leaseEnd = max(leaseEnd, other.leaseEnd)
-        return result
+    package init(confirmedAt: MonotonicTime = .distantPast, leaseEnd: MonotonicTime = .distantPast) {
+        self.confirmedAt = confirmedAt
+        self.leaseEnd = leaseEnd
     }
 }

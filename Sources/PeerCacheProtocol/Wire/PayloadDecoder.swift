@@ -143,10 +143,7 @@ package enum PayloadDecoder {
                 report.handedOff = try slots(message.handed_off)
             }
             if message.near_confirmed_ago_ms > 0 {
-                report.laggingReaders = NearExposure.Relative(
-                    confirmedAgo: .milliseconds(Int64(clamping: message.near_confirmed_ago_ms - 1)),
-                    leaseLeft: .milliseconds(Int64(clamping: message.read_lease_left_ms))
-                )
+                report.laggingReaderConfirmedAgo = .milliseconds(Int64(clamping: message.near_confirmed_ago_ms - 1))
             }
             return report
         }

@@ -31,9 +31,8 @@ package enum PayloadEncoder {
             if !report.handedOff.isEmpty {
                 message.handed_off = arena.data(report.handedOff.bytes)
             }
-            if let readers = report.laggingReaders {
-                message.near_confirmed_ago_ms = UInt64(clamping: readers.confirmedAgo.milliseconds) + 1
-                message.read_lease_left_ms = UInt64(clamping: readers.leaseLeft.millisecondsRoundedUp)
+            if let age = report.laggingReaderConfirmedAgo {
+                message.near_confirmed_ago_ms = UInt64(clamping: age.milliseconds) + 1
             }
         }
     }

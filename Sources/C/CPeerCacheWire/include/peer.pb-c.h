@@ -252,11 +252,10 @@ struct  Peercache__SlotReportResponse
   ProtobufCBinaryData report;
   ProtobufCBinaryData handed_off;
   uint64_t near_confirmed_ago_ms;
-  uint64_t read_lease_left_ms;
 };
 #define PEERCACHE__SLOT_REPORT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__slot_report_response__descriptor) \
-    , 0,NULL, {0,NULL}, {0,NULL}, 0, 0 }
+    , 0,NULL, {0,NULL}, {0,NULL}, 0 }
 
 
 struct  Peercache__SlotsSince
