@@ -120,7 +120,7 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
         let latency = runtime.network.drawLatency(from: source, to: loop)
         lastArrival = max(lastArrival, runtime.deadline(after: latency.nanosecondsSaturating))
         runtime.schedule(at: lastArrival) {
-            runtime.network.deliver(over: self.link) {
+            runtime.network.deliver(over: self.link, from: source) {
                 if !self.isReset {
                     self.receive(inbound)
                 }

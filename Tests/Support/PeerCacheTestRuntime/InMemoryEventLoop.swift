@@ -115,8 +115,10 @@ final class InMemoryEventLoop: SimulatedEventLoop {
     }
 
     func link(to other: InMemoryEventLoop) -> Link {
-        [ObjectIdentifier(process ?? self as AnyObject), ObjectIdentifier(other.process ?? other as AnyObject)]
+        [linkEnd, other.linkEnd]
     }
+
+    var linkEnd: ObjectIdentifier { ObjectIdentifier(process ?? self as AnyObject) }
 
     // MARK: Shutdown
 

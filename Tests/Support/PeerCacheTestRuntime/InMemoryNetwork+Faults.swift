@@ -1,14 +1,20 @@
 import PeerCacheCore
 
-/// The condition of the network between two simulated processes. It applies in both directions.
+/// The condition of the network between two simulated processes. Unless a case names a sender, it applies in both directions.
 package enum LinkCondition: Sendable, Equatable {
     case healthy
     /// Packets take up to this much longer.
     case slow(Duration)
     /// Packets are dropped. As with TCP, connections stay open, and their data arrives once the link has recovered.
     case dropping
+    /// Only the packets of one end are dropped. Open connections still deliver the other end's data, but new ones cannot be established.
+    case droppingOneWay(sender: ObjectIdentifier)
     /// A firewall resets the connections and refuses new ones.
     case rejecting
+
+    func dropsPackets(of source: InMemoryEventLoop) -> Bool {
+        self == .dropping || self == .droppingOneWay(sender: source.linkEnd)
+    }
 }
 
 /// An unordered pair of processes, or of event loops that belong to no process.
@@ -20,6 +26,11 @@ extension SimulatedProcess {
         if condition == .rejecting {
             resetConnections(to: other)
         }
+    }
+
+    /// Drops the packets that this process sends to another, and delivers those that it receives from it.
+    package func dropPackets(to other: SimulatedProcess) {
+        setLink(to: other, .droppingOneWay(sender: ObjectIdentifier(self)))
     }
 
     /// Breaks the open connections between two processes. The data that is in flight is lost.

@@ -11,7 +11,7 @@ final class InMemoryNetwork: Sendable {
         /// The links that are not healthy.
         var conditions: [Link: LinkCondition] = [:]
         /// The deliveries that wait for each link that drops packets.
-        var heldDeliveries: [Link: [TestRuntime.Work]] = [:]
+        var heldDeliveries: [Link: [(source: InMemoryEventLoop, delivery: TestRuntime.Work)]] = [:]
         /// The connections of simulated processes, in the order in which they were made.
         var channels: [InMemoryChannel] = []
         /// The one-way delay between peers that do not run in simulated processes.
@@ -73,8 +73,9 @@ final class InMemoryNetwork: Sendable {
             return loop.makeFailedFuture(refusal)
         }
         let condition = condition(of: loop.link(to: listener.loop))
+        let dropsPackets = condition.dropsPackets(of: loop) || condition.dropsPackets(of: listener.loop)
         // Tests without processes block a link in order to hold up a handshake, so they can still connect.
-        if condition == .dropping, loop.process != nil {
+        if dropsPackets, loop.process != nil {
             return repeatConnectionRequest(to: port, on: loop, within: limit)
         }
         guard listener.isListening, condition != .rejecting else {
@@ -124,12 +125,12 @@ final class InMemoryNetwork: Sendable {
     }
 
     /// Runs `delivery` now, or when the link no longer drops packets.
-    func deliver(over link: Link, _ delivery: @escaping TestRuntime.Work) {
-        guard condition(of: link) == .dropping else {
+    func deliver(over link: Link, from source: InMemoryEventLoop, _ delivery: @escaping TestRuntime.Work) {
+        guard condition(of: link).dropsPackets(of: source) else {
             delivery()
             return
         }
-        state.withLock { $0.heldDeliveries[link, default: []].append(delivery) }
+        state.withLock { $0.heldDeliveries[link, default: []].append((source, delivery)) }
     }
 
     // MARK: Faults
@@ -143,8 +144,8 @@ final class InMemoryNetwork: Sendable {
             state.conditions[link] = condition == .healthy ? nil : condition
             return state.heldDeliveries.removeValue(forKey: link) ?? []
         }
-        for delivery in held {
-            deliver(over: link, delivery)
+        for (source, delivery) in held {
+            deliver(over: link, from: source, delivery)
         }
     }
 
