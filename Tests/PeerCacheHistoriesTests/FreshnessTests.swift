@@ -43,6 +43,83 @@ import Testing
         #expect((violation == nil) == isLaterChange)
     }
 
+    /// Whether a read may miss a change that instance 0 has made 100 ms earlier, during a fault of instance 2.
+    private func allowsDuringFault(
+        _ freshness: Freshness,
+        _ fault: Episode.Kind = .partition,
+        change kind: Call.Operation.Kind = .write,
+        queuedUntil: Int? = nil,
+        owner: InstanceNumber? = 0,
+        reader: InstanceNumber,
+        isNearHit: Bool = true
+    ) -> Bool {
+        var write = HistoryFixture.call(kind, on: 0, 11_000...11_001)
+        write.queuedUntil = queuedUntil.map(HistoryFixture.time)
+        write.owners = owner.map { [$0] }
+        var read = HistoryFixture.call(.read, on: reader, 11_100...11_100)
+        read.owners = write.owners
+        read.isNearHit = isNearHit
+        let change = Freshness.Change(version: 1, call: write)
+        return freshness.violation(by: read, returning: 0, after: [change], in: HistoryFixture.history(fault: fault)) == nil
+    }
+
+    private var withNearCache: Freshness {
+        var freshness = Freshness(.primaryBackup)
+        freshness.nearFor = .seconds(1)
+        return freshness
+    }
+
+    @Test func nearCacheExcusesNoReadWithoutAFault() {
+        #expect(!allows(withNearCache, changeAt: 100, readAt: 102))
+        #expect(!allows(withNearCache, changeAt: 11_000, readAt: 11_002, fault: .deploy))
+    }
+
+    @Test func faultExcusesNoReadIfReaderAndOwnerAreHealthy() {
+        #expect(!allowsDuringFault(withNearCache, reader: 1))
+        #expect(!allowsDuringFault(withNearCache, reader: 1, isNearHit: false))
+        #expect(allowsDuringFault(withNearCache, reader: 2))
+        #expect(allowsDuringFault(withNearCache, owner: 2, reader: 1))
+        #expect(allowsDuringFault(withNearCache, change: .bestEffort, queuedUntil: 12_000, reader: 1))
+    }
+
+    @Test(arguments: [Episode.Kind.pause, .partition, .oneWayPartition, .firewall, .firewalledPair, .unnoticedHandoff])
+    func readLeaseBindsTheNearCacheOfASickReader(fault: Episode.Kind) {
+        var freshness = Freshness(.primaryBackup)
+        freshness.usesReadLeases = true
+        #expect(!allowsDuringFault(freshness, fault, reader: 2))
+        #expect(!allowsDuringFault(freshness, fault, owner: 2, reader: 1))
+        #expect(allowsDuringFault(freshness, fault, reader: 2, isNearHit: false))
+    }
+
+    @Test func confirmedInvalidationBindsTheNearCacheOfASickReader() {
+        #expect(!allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2))
+        #expect(allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2, isNearHit: false))
+    }
+
+    @Test func tagInvalidationBindsHealthyReadersUnlessItIsQueued() {
+        var freshness = Freshness(.primaryBackup)
+        freshness.changesReachEveryPeer = true
+        #expect(!allowsDuringFault(freshness, change: .bestEffort, owner: nil, reader: 1))
+        #expect(allowsDuringFault(freshness, change: .bestEffort, queuedUntil: 12_000, owner: nil, reader: 1))
+    }
+
+    @Test func overlappingChangesMayTakeEffectInEitherOrder() {
+        var freshness = Freshness(.primaryBackup)
+        freshness.changeOrder = .calls
+        let changes = [
+            Freshness.Change(version: 1, call: HistoryFixture.call(.write, on: 0, 0...10)),
+            Freshness.Change(version: 2, call: HistoryFixture.call(.write, on: 0, 100...500)),
+            Freshness.Change(version: 3, call: HistoryFixture.call(.write, on: 1, 110...120)),
+        ]
+        func allows(_ version: Int, at start: Int) -> Bool {
+            let read = HistoryFixture.call(.read, on: 2, start...start)
+            return freshness.violation(by: read, returning: version, after: changes, in: HistoryFixture.history()) == nil
+        }
+        #expect(allows(2, at: 600))
+        #expect(allows(3, at: 600))
+        #expect(!allows(1, at: 130))
+    }
+
     @Test func lagAppliesOnlyToOtherInstances() {
         var freshness = Freshness(.primaryBackup)
         freshness.lag = .seconds(1)

@@ -54,7 +54,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
 
     private static let regionEpisodes: [Episode.Kind] = [
         .deploy, .scaling, .kill, .killAfterReset, .machineLoss, .pause, .throttling, .slowNetwork, .congestion, .flakyConnections,
-        .brokenLink, .partition, .firewall, .regionOutage, .longPartition,
+        .brokenLink, .partition, .oneWayPartition, .firewall, .regionOutage, .longPartition,
     ]
     /// With three instances, these faults move the victim's keys to their replicas without transferring any data.
     private static let failoverEpisodes: [Episode.Kind] = [.machineLoss, .pause, .partition, .firewall]
@@ -104,8 +104,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
             instanceCount = 2
             kinds = Self.pairEpisodes
         } else {
-            instanceCount = max(3, drawnCount)
+            instanceCount = max(3, drawnCount, episode?.instanceCountMin ?? 0)
         }
+        kinds.removeAll { [instanceCount] in $0.instanceCountMin > instanceCount }
         if !features.allSatisfy(\.isStrict) {
             kinds.removeAll { $0 == .splitBrain }
         }

@@ -9,9 +9,9 @@ package enum AvailabilityRules {
     private static let ownDelayMemory = Duration.seconds(5)
 
     private static let instanceFaults: [Episode.Kind] = [
-        .kill, .killAfterReset, .machineLoss, .pause, .throttling, .blockedPool, .partition, .firewall,
+        .kill, .killAfterReset, .machineLoss, .pause, .throttling, .blockedPool, .partition, .oneWayPartition, .firewall,
     ]
-    private static let delayingFaults: [Episode.Kind] = [.pause, .throttling, .blockedPool, .busyJoin, .storm]
+    private static let delayingFaults: [Episode.Kind] = [.pause, .throttling, .blockedPool, .busyJoin, .unnoticedHandoff, .storm]
     private static let isolatingFaults: [Episode.Kind] = [.partition, .longPartition, .firewall]
 
     /// Returns a description of each broken rule.

@@ -6,8 +6,10 @@ package enum CallRules {
     private static let loadDurationMax = Duration.seconds(60)
     /// An owner may write for 500 ms after its last contact with a majority.
     static let writeLeaseDuration = Duration.milliseconds(550)
-    private static let stoppingFaults: [Episode.Kind] = [.pause, .throttling, .blockedPool, .storm]
-    private static let isolatingFaults: [Episode.Kind] = [.partition, .longPartition, .firewall, .failingDiscovery]
+    private static let stoppingFaults: [Episode.Kind] = [.pause, .throttling, .blockedPool, .unnoticedHandoff, .storm]
+    private static let isolatingFaults: [Episode.Kind] = [
+        .partition, .oneWayPartition, .longPartition, .firewall, .firewalledPair, .failingDiscovery,
+    ]
 
     /// Returns a description of each broken guarantee.
     package static func violations(in history: History) -> [String] {

@@ -1,7 +1,7 @@
 /// Checks that reads return current versions, apart from the exceptions that the manual lists (failures.md, "When a read can be stale").
 ///
 /// Each key's changes have increasing versions. A change *binds* a read if it was confirmed before the read began and no exception applies.
-/// The read must then return that version or a later one.
+/// The read must then return that version or a later one. Only a fault can be an exception, so the near cache never is in a healthy cluster.
 package struct Freshness: Sendable {
     package struct Change: Sendable {
         package let version: Int
@@ -41,6 +41,14 @@ package struct Freshness: Sendable {
         case onceAcknowledged
     }
 
+    /// How the checker knows which of two changes is the later one.
+    package enum ChangeOrder: Sendable {
+        /// The versions decide, because a database assigns them or because each key has one writer at a time.
+        case versions
+        /// Changes can overlap, and then take effect in either order.
+        case calls
+    }
+
     /// How long a change may take to reach all replicas, and to leave its caller's journal, if nothing fails.
     private static let replicationTime = Duration.seconds(1)
     /// The faults whose victims can run as a cluster of their own.
@@ -50,8 +58,15 @@ package struct Freshness: Sendable {
     package var durability = Durability.reloadable
     /// The number of peers that store each value.
     package var copies = 3
-    /// How long instances other than the writer may take to see a change, as with a near cache.
+    package var changeOrder = ChangeOrder.versions
+    /// How long a change may take to reach the instances of another region.
     package var lag = Duration.zero
+    /// How long a read may miss a change if a fault has hit the reader, the writer or the key's owner.
+    package var nearFor = Duration.zero
+    /// Whether a change binds the near caches of sick instances too, as in sessions and `.cacheOnly()` caches.
+    package var usesReadLeases = false
+    /// Whether every peer must acknowledge an invalidation, as for tags and derived values. One that is not queued is then confirmed.
+    package var changesReachEveryPeer = false
     /// How long stale reads may continue once the cluster has settled. Journals are replayed in this time.
     package var recoveryTime = History.journalReplayTime
     /// Whether the instance that made a change never reads an older version, as `invalidate` promises.
@@ -75,13 +90,20 @@ package struct Freshness: Sendable {
             return "A read returned version \(version), which its cluster had not written: \(read)"
         }
         guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
-        let missed = changes.reversed().prefix { $0.version > seen }
-        let binding = missed.first { change in
+        let binding = successors(of: seen, among: changes, in: history).last { change in
             binds(change.call, read, in: history) && !mayLoseToLoad(change) && !mayLoseInMerge(change, in: history)
         }
         guard let binding else { return nil }
         let result = version.map { "version \($0)" } ?? "nil"
         return "A read returned \(result): \(read). Version \(binding.version) was confirmed earlier: \(binding.call)"
+    }
+
+    /// Returns the changes that are certain to have replaced a version.
+    private func successors(of version: Int, among changes: [Change], in history: History) -> [Change] {
+        let later = changes.drop { $0.version <= version }
+        guard changeOrder == .calls, let replaced = changes.first(where: { $0.version == version }) else { return Array(later) }
+        let latestEffect = history.latestEffect(of: replaced.call)
+        return later.filter { $0.call.start > latestEffect }
     }
 
     /// Returns the latest version that explains a miss, or nil if any miss is allowed.
@@ -141,15 +163,49 @@ package struct Freshness: Sendable {
         return change.end + recoveryTime < earliestResumption && earliestResumption < read.start && read.end < fault.repairedAt
     }
 
+    private func isConfirmedEverywhere(_ change: Call) -> Bool {
+        change.operation.kind == .confirmedInvalidation || (changesReachEveryPeer && change.queuedUntil == nil)
+    }
+
+    private func bindsEveryNearCache(_ change: Call) -> Bool {
+        change.operation.kind == .confirmedInvalidation || (usesReadLeases && change.queuedUntil == nil)
+    }
+
+    /// Whether the old value can legally be an owner's value again, from where it may enter a near cache.
+    private func mayUndo(_ change: Call, in fault: Episode, before read: Call, in history: History) -> Bool {
+        if history.mayLoseData(from: change.start, to: read.end, copies: copies) || history.mayBeStranded(change) {
+            return true
+        }
+        let involvesVictim = fault.victims.contains(change.instance) || fault.victims.contains(read.instance)
+        guard Self.separatingFaults.contains(fault.kind), involvesVictim else { return false }
+        return fault.kind != .longPartition || read.end > fault.start + Deployment.isolationTimeout
+    }
+
+    /// Whether the writer, the reader and the key's owners were all healthy, so that the fault gives the read no reason to be stale.
+    private func spares(_ fault: Episode, _ change: Call, _ read: Call) -> Bool {
+        guard fault.kind.affectsOnlyVictims, change.queuedUntil == nil else { return false }
+        guard let ownersAtChange = change.owners, let ownersAtRead = read.owners else { return false }
+        let involved = ownersAtChange.union(ownersAtRead).union([change.instance, read.instance])
+        return involved.isDisjoint(with: fault.victims)
+    }
+
     private func allowsStaleRead(_ fault: Episode, of change: Call, by read: Call, in history: History) -> Bool {
-        guard faultTolerance != .strict, !mustReload(after: fault, change, read) else { return false }
+        if read.isNearHit, bindsEveryNearCache(change), !mayUndo(change, in: fault, before: read, in: history) {
+            return false
+        }
+        guard !spares(fault, change, read), !mustReload(after: fault, change, read) else { return false }
         let isWriterVictim = fault.victims.contains(change.instance)
         let isReaderVictim = fault.victims.contains(read.instance)
-        if change.operation.kind == .confirmedInvalidation, fault.kind != .storm {
+        if isConfirmedEverywhere(change), fault.kind != .storm {
             // The confirmation omits only the instances that are outside the writer's cluster.
             let isWriterSeparate = isWriterVictim && Self.separatingFaults.contains(fault.kind)
             guard isReaderVictim || isWriterSeparate else { return false }
         }
+        // An owner whose pool is blocked still waits for its healthy readers.
+        if read.start <= change.end + nearFor, isReaderVictim || fault.kind != .blockedPool {
+            return true
+        }
+        guard faultTolerance != .strict else { return false }
         // The writer repeats a lost change. If it dies too, nothing does.
         let canBeLost = durability != .onceAcknowledged || history.mayLoseData(from: change.start, to: read.end)
         if canBeLost, isWriterVictim, history.lifetimes[change.instance].endedAt <= fault.settledAt {
@@ -165,7 +221,7 @@ package struct Freshness: Sendable {
             return true
         case .primaryBackup where fault.kind == .blockedPool:
             // The victim still serves hits and writes, so no read goes to a replica.
-            return read.start <= change.confirmedAt + lag
+            return read.start <= change.confirmedAt + (isReaderVictim ? nearFor : .zero)
         case .primaryBackup:
             let reachedNewOwner = !isWriterVictim && change.start > fault.failedOverAt && change.end < fault.repairedAt
             // A process that resumes from a pause asks the new owner. An instance that is cut off can still read its own replica.

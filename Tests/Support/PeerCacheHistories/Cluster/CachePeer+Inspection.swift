@@ -13,6 +13,12 @@ extension CachePeer {
         return Slot.all.contains { routing.placement.owner(of: $0) == routing.me }
     }
 
+    /// Whether this peer owns a key of a registered cache in its own placement.
+    package func ownsKey(_ key: [UInt8], in cacheName: String) -> Bool {
+        guard let cache = engine.caches[cacheName] else { return false }
+        return cluster.routing.owner(cache.descriptor.hash(key)) == cluster.me
+    }
+
     package var findsAllMembersHealthy: Bool {
         cluster.routing.reachableMembers.allSatisfy { cluster.health[$0] == .healthy }
     }

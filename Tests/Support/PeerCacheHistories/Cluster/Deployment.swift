@@ -85,7 +85,7 @@ final class Deployment: Sendable {
     private func configuration(of instance: Instance) -> CachePeerConfiguration {
         var configuration = CachePeerConfiguration(cluster: "simulation")
         configuration.bind.port = instance.port
-        configuration.identity.name = "instance \(instance.number)"
+        configuration.identity.name = "\(instance.number)"
         configuration.identity.region = instance.region
         configuration.memory = .megabytes(4)
         configuration.eviction = scenario.evictsLeastRecentlyUsed ? .lru : .tinyLFU

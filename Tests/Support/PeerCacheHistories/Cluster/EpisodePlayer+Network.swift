@@ -57,6 +57,27 @@ extension EpisodePlayer {
         await cutOff(minority, .dropping, for: drawOutage())
     }
 
+    func partitionOneWay(_ victim: Instance) async {
+        let isMuted = recorder.oneIn(2)
+        recorder.trace("the packets \(isMuted ? "from" : "to") instance \(victim.number) are dropped")
+        for other in others(than: [victim]) {
+            if isMuted {
+                victim.process.dropPackets(to: other.process)
+            } else {
+                other.process.dropPackets(to: victim.process)
+            }
+        }
+        await letFaultLast(for: drawOutage(), without: [victim])
+    }
+
+    func cutOffPair() async {
+        let pair = chooseVictims(2)
+        let majority = others(than: pair)
+        deployment.setLinks(between: [pair[0]], and: majority, .rejecting)
+        deployment.setLinks(between: [pair[1]], and: majority, .dropping)
+        await letFaultLast(for: drawOutage(), without: pair)
+    }
+
     func cutOff(_ victims: [Instance], _ condition: LinkCondition, for duration: Duration) async {
         deployment.setLinks(between: victims, and: others(than: victims), condition)
         await letFaultLast(for: duration, without: victims)

@@ -74,8 +74,14 @@ struct EpisodePlayer {
             await breakLink()
         case .partition:
             await partition()
+        case .oneWayPartition:
+            await partitionOneWay(chooseVictim())
         case .firewall:
             await cutOff([chooseVictim()], .rejecting, for: drawOutage())
+        case .firewalledPair:
+            await cutOffPair()
+        case .unnoticedHandoff:
+            try await handOff(unnoticedBy: chooseVictim())
         case .splitBrain:
             await cutOff(chooseVictims(instances.count / 2), .rejecting, for: drawOutage())
         case .longPartition:
@@ -122,6 +128,29 @@ struct EpisodePlayer {
         try await deployment.wait(until: "the new instances are ready") { added.allSatisfy { $0.peer?.readiness.isReady == true } }
         await recorder.sleep(upTo: .seconds(1))
         try await deployment.stop(Array(instances.prefix(count)))
+    }
+
+    private func handOff(unnoticedBy victim: Instance) async throws {
+        let leaver = recorder.oneIn(2) ? others(than: [victim])[0] : nil
+        if let leaver {
+            leaver.enter(.stopping)
+        } else {
+            deployment.startInstance(in: region)
+        }
+        // The fault must begin shortly before the handoff, or the victim's read leases end first. A leaver waits for its clients.
+        await recorder.sleep(upTo: deployment.scenario.thinkTimeMax)
+        if recorder.oneIn(3) {
+            recorder.trace("instance \(victim.number) pauses")
+            victim.process.pause()
+        } else {
+            deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
+        }
+        await recorder.sleep(upTo: Episode.briefOutageMax)
+        victim.process.resume()
+        deployment.repairLinks(of: victim)
+        if let leaver {
+            try await deployment.wait(until: "the stopping instance has exited") { leaver.phase == .ended }
+        }
     }
 
     // MARK: Faults of a process

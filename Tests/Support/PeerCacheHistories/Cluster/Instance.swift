@@ -29,11 +29,16 @@ final class Instance: Sendable {
         var clients: [Client] = []
         var failure: (any Error)?
         var queuedInvalidations: [Recorder.CallIndex] = []
+        var redirectCount = 0
     }
 
     /// How many calls of one workload can be in flight on one instance.
     private static let tasksPerClient = 2
     private static let pollInterval = Duration.milliseconds(20)
+    /// The longest time between two of a client's hot reads of one key. It is well below the duration of a read lease.
+    private static let hotReadIntervalMax = Duration.milliseconds(150)
+    /// A paused instance accepts only this many redirected calls.
+    private static let redirectCountMax = 32
 
     let number: InstanceNumber
     let region: String
@@ -75,6 +80,24 @@ final class Instance: Sendable {
             for client in state.withLock({ $0.clients }) {
                 group.addTask(executorPreference: process) { await action(client) }
             }
+        }
+    }
+
+    /// Starts a call in this instance's process, as a browser's next request would. It does nothing unless the instance is serving.
+    ///
+    /// The task ends with its call or its process, and the instance waits for it before it stops.
+    func redirect(_ call: @escaping Client.Action) {
+        let isAccepted = state.withLock { state in
+            guard state.phase == .serving, state.redirectCount < Self.redirectCountMax else { return false }
+            state.redirectCount += 1
+            return true
+        }
+        guard isAccepted else { return }
+        Task(executorPreference: process) {
+            if self.phase == .serving {
+                await call()
+            }
+            self.state.withLock { $0.redirectCount -= 1 }
         }
     }
 
@@ -145,6 +168,21 @@ final class Instance: Sendable {
                 for _ in 0..<Self.tasksPerClient {
                     group.addTask { await self.makeCalls(client, thinkTimeMax: thinkTimeMax) }
                 }
+                for read in client.hotReads {
+                    group.addTask { await self.repeatWhileServing(read) }
+                }
+            }
+        }
+        while state.withLock({ $0.redirectCount > 0 }) {
+            await recorder.sleep(for: Self.pollInterval)
+        }
+    }
+
+    private func repeatWhileServing(_ read: Client.Action) async {
+        while phase != .stopping, phase != .ended {
+            await recorder.sleep(upTo: Self.hotReadIntervalMax)
+            if phase == .serving {
+                await read()
             }
         }
     }

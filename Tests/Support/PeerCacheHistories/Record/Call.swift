@@ -65,6 +65,10 @@ package struct Call: Sendable, CustomStringConvertible {
     package var databaseTime = Duration.zero
     /// Set if an invalidation returned while its instance had removals queued. It is the time at which the queue was next seen empty.
     package var queuedUntil: SimulatedTime?
+    /// The owners of the call's keys at its start and at its end, as its instance saw them. It is nil if the workload cannot tell.
+    package var owners: Set<InstanceNumber>?
+    /// Whether the call was a read that only the near cache can have served.
+    package var isNearHit = false
     /// Whether an instance had other options for the call's strict cache, and so counted as a failed voter.
     var mayLackQuorum = false
 
@@ -86,5 +90,9 @@ package struct Call: Sendable, CustomStringConvertible {
         return code == .indeterminate
     }
 
-    package var description: String { "\(operation.name)(\(key)) on instance \(instance) from \(start) to \(end): \(outcome) \(result)" }
+    package var description: String {
+        let source = isNearHit ? " from the near cache" : ""
+        let ownership = owners.map { ", owned by \($0.sorted())" } ?? ""
+        return "\(operation.name)(\(key)) on instance \(instance) from \(start) to \(end): \(outcome) \(result)\(source)\(ownership)"
+    }
 }

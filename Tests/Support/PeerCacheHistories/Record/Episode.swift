@@ -25,8 +25,14 @@ package struct Episode: Sendable, CustomStringConvertible {
         case brokenLink
         /// A minority is cut off for less than the isolation timeout.
         case partition
+        /// An instance's packets are dropped in one direction, so it either hears the others or is heard by them.
+        case oneWayPartition
         /// A firewall rejects the connections of one instance.
         case firewall
+        /// Two instances are cut off together. A firewall rejects the connections of one of them, so the majority soon replaces it.
+        case firewalledPair
+        /// An instance joins or leaves while another is briefly paused or cut off, so the victim does not learn that its keys have moved.
+        case unnoticedHandoff
         /// A firewall divides the cluster in half, and each side may conclude that the other has crashed. Only strict caches tolerate this.
         case splitBrain
         /// An instance is cut off until it has resumed as a separate cluster.
@@ -48,6 +54,30 @@ package struct Episode: Sendable, CustomStringConvertible {
         package var isFault: Bool { self != .deploy && self != .scaling }
 
         var separatesVictim: Bool { self == .longPartition || self == .loneStart }
+
+        /// Whether the other instances, and the links between them, stay healthy and remain one cluster.
+        var affectsOnlyVictims: Bool {
+            switch self {
+            case .kill, .killAfterReset, .machineLoss, .pause, .throttling, .blockedPool, .slowNetwork, .flakyConnections, .brokenLink,
+                .partition, .oneWayPartition, .firewall, .firewalledPair, .unnoticedHandoff:
+                true
+            case .deploy, .scaling, .congestion, .splitBrain, .longPartition, .failingDiscovery, .partialJoin, .busyJoin, .loneStart,
+                .regionOutage, .storm:
+                false
+            }
+        }
+
+        /// The smallest cluster in which the instances that the episode leaves alone are a majority.
+        var instanceCountMin: Int {
+            switch self {
+            case .firewalledPair:
+                5
+            case .unnoticedHandoff:
+                4
+            default:
+                2
+            }
+        }
     }
 
     /// No instance is declared dead for an outage of up to this length.
@@ -72,6 +102,9 @@ package struct Episode: Sendable, CustomStringConvertible {
     }
 
     var isBrief: Bool { repairedAt <= start + Self.briefOutageMax }
+
+    /// Whether the victims were cut off for so long that the majority may have taken over their keys.
+    var mayReplaceMinority: Bool { kind == .firewalledPair || (kind == .partition && !isBrief) }
 
     package func overlaps(_ call: Call) -> Bool {
         start <= call.end && call.start <= settledAt

@@ -10,6 +10,8 @@ package struct History: Sendable {
 
     /// How long after a change of ownership the instances may still replay their journals.
     static let journalReplayTime = Duration.seconds(2)
+    /// A write without a response cannot take effect later than this after it has ended.
+    private static let lateWriteWindow = Deployment.requestTimeout + .seconds(1)
 
     package var calls: [Call] = []
     package var episodes: [Episode] = []
@@ -29,6 +31,12 @@ package struct History: Sendable {
         call.start >= lifetimes[call.instance].readyAt && !episodes.contains { $0.kind.isFault && $0.overlaps(call) }
     }
 
+    /// Returns the latest time at which a write can take effect.
+    func latestEffect(of write: Call) -> SimulatedTime {
+        guard write.outcome != .succeeded else { return write.end }
+        return min(write.end, lifetimes[write.instance].endedAt) + Self.lateWriteWindow
+    }
+
     /// Whether neither a fault nor a change of ownership affected the cluster between two times.
     func isSteady(from start: SimulatedTime, to end: SimulatedTime) -> Bool {
         !episodes.contains { $0.start <= end && start <= $0.recoveredAt + Self.journalReplayTime }
@@ -38,7 +46,7 @@ package struct History: Sendable {
     package func mayLoseData(from start: SimulatedTime, to end: SimulatedTime, copies: Int = 3) -> Bool {
         faults.contains { fault in
             let endsProcess = fault.kind == .kill || fault.kind == .killAfterReset
-            let isolatesAllReplicas = fault.kind == .partition && !fault.isBrief && fault.victims.count >= copies
+            let isolatesAllReplicas = fault.mayReplaceMinority && fault.victims.count >= copies
             let isTooSevere = fault.kind == .storm || isolatesAllReplicas || (endsProcess && !toleratesFailure)
             return isTooSevere && fault.start <= end && start <= fault.settledAt
         }
@@ -53,7 +61,7 @@ package struct History: Sendable {
     /// If a write may be stranded, returns the time at which its pair stopped accepting writes.
     func endOfStrandedWrites(like write: Call) -> SimulatedTime? {
         guard write.outcome == .succeeded else { return nil }
-        for fault in faults where fault.kind == .partition && !fault.isBrief {
+        for fault in faults where fault.mayReplaceMinority {
             guard fault.victims.count > 1, fault.victims.contains(write.instance) else { continue }
             let leaseEnd = fault.start + CallRules.writeLeaseDuration
             if fault.start <= write.end, write.start <= leaseEnd {

@@ -22,6 +22,8 @@ struct DerivedValues: Workload {
         }
         let summaries = derivedCache("summaries", from: products, on: peer)
         let pages = derivedCache("pages", from: summaries, on: peer)
+        let probe = CacheProbe(caches: [products.name, summaries.name, pages.name], on: peer)
+        rows.add(instance, probe: probe) { key in await read(key, pages, on: instance) }
         var client = Client {
             if recorder.oneIn(8) {
                 await change(keys.keyToChange(), products, on: instance)
@@ -63,7 +65,8 @@ struct DerivedValues: Workload {
     }
 
     func violations(in history: History) -> [String] {
-        // Every peer acknowledges the removal of derived values, so the near cache adds no lag.
-        rows.violations(of: Freshness(.primaryBackup), in: history)
+        var freshness = Freshness(.primaryBackup)
+        freshness.changesReachEveryPeer = true
+        return rows.violations(of: freshness, in: history)
     }
 }

@@ -25,10 +25,10 @@ struct LoadedValues: Workload {
         var freshness = Freshness(.primaryBackup)
         freshness.writerSeesChange = true
         freshness.copies = options.copies
-        if recorder.oneIn(2) {
+        if recorder.oneIn(4) {
             options.nearFor = .zero
         } else {
-            freshness.lag = nearFor
+            freshness.nearFor = nearFor
         }
         if recorder.oneIn(3) {
             options.ttl = .seconds(3)
@@ -51,6 +51,9 @@ struct LoadedValues: Workload {
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let cache = peer.cache(name, key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
+        if freshness.faultTolerance == .primaryBackup {
+            rows.add(instance, probe: CacheProbe(cache, on: peer)) { key in await get(key, cache, on: instance) }
+        }
         var client = Client {
             if recorder.oneIn(5) {
                 await changeRow(cache, on: instance)
@@ -81,6 +84,11 @@ struct LoadedValues: Workload {
         } else if freshness.faultTolerance == .primaryBackup, recorder.oneIn(4) {
             let operation = Call.Operation("\(name).invalidateConfirmed", .confirmedInvalidation)
             await rows.change(key, operation, on: instance) { _ in try await cache.invalidateConfirmed(key) }
+        } else if freshness.faultTolerance == .primaryBackup, recorder.oneIn(4) {
+            // The batch's other key is never read.
+            await rows.change(key, .init("\(name).invalidateMany", .bestEffort), on: instance) { _ in
+                await cache.invalidate([key, -1 - key])
+            }
         } else {
             await rows.change(key, .init("\(name).invalidate", .bestEffort), on: instance) { _ in await cache.invalidate(key) }
         }
@@ -115,11 +123,11 @@ struct LoadedValues: Workload {
 }
 
 extension Freshness {
-    /// A change reaches the other region's owner within a second, and that region's near caches within another.
+    /// A change reaches the other region's owner within a second. A fault in that region can delay its near caches by another.
     static var acrossRegions: Freshness {
         var freshness = Freshness(.regional)
-        freshness.lag = .seconds(1) + LoadedValues.nearFor
-        freshness.recoveryTime = .seconds(5)
+        freshness.lag = .seconds(1)
+        freshness.recoveryTime = .seconds(5) + LoadedValues.nearFor
         return freshness
     }
 }

@@ -3,7 +3,7 @@ import PeerCache
 /// A few hot rows that rarely change, so their near-cache entries are renewed many times.
 ///
 /// The cache has no replicas, which are the other source of stale reads. No fault may therefore make a read stale for longer than
-/// `nearFor`, not even on an instance that is cut off.
+/// `nearFor`, not even on an instance that is cut off. Without a fault, no read is stale at all.
 struct NearValues: Workload {
     private static let keys = Array(0..<8)
 
@@ -21,6 +21,7 @@ struct NearValues: Workload {
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let options = CacheOptions(copies: 1, nearFor: nearFor)
         let cache = peer.cache("hot-rows", key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
+        rows.add(instance, probe: CacheProbe(cache, on: peer)) { key in await read([key], cache, on: instance) }
         var client = Client {
             if recorder.oneIn(20) {
                 await changeRow(cache, on: instance)
@@ -32,10 +33,15 @@ struct NearValues: Workload {
         return client
     }
 
-    /// Unlike `invalidate`, `remove` reports whether an owner has confirmed it.
+    /// Unlike `invalidate`, these calls report whether an owner has confirmed them.
     private func changeRow(_ cache: Cache<Int, Int>, on instance: Instance) async {
         let key = recorder.shuffled(Self.keys)[0]
-        await rows.change(key, .init("hot-rows.remove", .write), on: instance) { _ in try await cache.remove(key) }
+        if recorder.oneIn(2) {
+            await rows.change(key, .init("hot-rows.remove", .write), on: instance) { _ in try await cache.remove(key) }
+        } else {
+            let operation = Call.Operation("hot-rows.invalidateConfirmed", .confirmedInvalidation)
+            await rows.change(key, operation, on: instance) { _ in try await cache.invalidateConfirmed(key) }
+        }
     }
 
     private func read(_ keys: [Int], _ cache: Cache<Int, Int>, on instance: Instance) async {
@@ -46,7 +52,7 @@ struct NearValues: Workload {
 
     func violations(in history: History) -> [String] {
         var freshness = Freshness(.strict)
-        freshness.lag = nearFor
+        freshness.nearFor = nearFor
         return rows.violations(of: freshness, in: history)
     }
 }

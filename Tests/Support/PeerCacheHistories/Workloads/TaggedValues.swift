@@ -21,6 +21,7 @@ struct TaggedValues: Workload {
             let row = list / Self.listsPerRow
             return Loaded(try await rows.query(row), tags: ["row:\(row)"])
         }
+        rows.add(instance, probe: CacheProbe(caches: [lists.name], on: peer)) { row in await readList(of: row, lists, on: instance) }
         var client = Client {
             if recorder.oneIn(10) {
                 await change(keys.keyToChange(), lists, on: instance)
@@ -58,9 +59,9 @@ struct TaggedValues: Workload {
     }
 
     func violations(in history: History) -> [String] {
-        // Every peer acknowledges a tag removal, so the near cache adds no lag.
         var freshness = Freshness(.primaryBackup)
         freshness.writerSeesChange = true
+        freshness.changesReachEveryPeer = true
         return rows.violations(of: freshness, in: history)
     }
 }

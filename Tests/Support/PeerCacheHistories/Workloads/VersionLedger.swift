@@ -9,6 +9,13 @@ final class VersionLedger: Sendable {
         let version: Int
         let isRemoval: Bool
         let call: Recorder.CallIndex
+        var isRetracted = false
+    }
+
+    private struct Participant {
+        let instance: Instance
+        let probe: CacheProbe
+        let read: @Sendable (_ key: Int) async -> Void
     }
 
     private struct Read {
@@ -20,6 +27,7 @@ final class VersionLedger: Sendable {
     private struct State {
         var changes: [Int: [Change]] = [:]
         var reads: [Read] = []
+        var participants: [Participant] = []
         /// The periods in which the database worked on each key. They exclude the time for which a sick instance held up its loader.
         var queries: [Int: [Range<SimulatedTime>]] = [:]
     }
@@ -70,6 +78,44 @@ final class VersionLedger: Sendable {
         return total
     }
 
+    // MARK: Instances
+
+    /// Records the owners and the near-cache hits of an instance's calls, and lets it read keys right after others have changed them.
+    ///
+    /// An invalidation takes a fraction of a millisecond to arrive, so random reads would hardly ever overtake one.
+    func add(_ instance: Instance, probe: CacheProbe, read: @escaping @Sendable (_ key: Int) async -> Void) {
+        state.withLock { $0.participants.append(Participant(instance: instance, probe: probe, read: read)) }
+    }
+
+    private func probe(of instance: Instance) -> CacheProbe? {
+        state.withLock { state in state.participants.last { $0.instance === instance }?.probe }
+    }
+
+    private func redirectRead(of key: Int, from writer: Instance) {
+        let others = state.withLock { $0.participants }.filter { $0.instance !== writer && $0.instance.phase == .serving }
+        guard !others.isEmpty, recorder.oneIn(2) else { return }
+        let reader = recorder.shuffled(others)[0]
+        reader.instance.redirect { await reader.read(key) }
+    }
+
+    /// Runs a call, and records the owners that its keys had before and after it.
+    @discardableResult
+    private func run<Value>(
+        _ call: Recorder.CallIndex,
+        for keys: [Int],
+        probe: CacheProbe?,
+        _ body: () async throws -> Value
+    ) async -> Value? {
+        let ownersBefore = probe?.owners(of: keys)
+        return await recorder.run(call) {
+            let value = try await body()
+            if let ownersBefore, let ownersAfter = probe?.owners(of: keys) {
+                recorder.update { $0.calls[call].owners = ownersBefore.union(ownersAfter) }
+            }
+            return value
+        }
+    }
+
     // MARK: Calls
 
     /// Commits the key's next version, and passes it to `body`, which tells the cache.
@@ -83,12 +129,26 @@ final class VersionLedger: Sendable {
         let call = recorder.beginCall(operation, key: key, on: instance)
         let change = Change(version: version(of: key) + 1, isRemoval: isRemoval, call: call)
         state.withLock { $0.changes[key, default: []].append(change) }
-        await recorder.run(call) {
+        let probe = probe(of: instance)
+        await run(call, for: [key], probe: probe) {
             try await body(change.version)
             return change.version
         }
-        if operation.kind == .bestEffort {
+        if operation.kind == .bestEffort, probe?.mayHaveQueuedRemoval(of: key) ?? true {
             instance.recordInvalidation(call)
+        }
+        redirectRead(of: key, from: instance)
+    }
+
+    /// Records that a conditional change has found no value, and has therefore only read its key.
+    func retract(version: Int, of key: Int) {
+        let call = state.withLock { state in
+            state.changes[key, default: []][version - 1].isRetracted = true
+            return state.changes[key, default: []][version - 1].call
+        }
+        recorder.update { history in
+            let operation = history.calls[call].operation
+            history.calls[call].operation = Call.Operation(operation.name, .read, keyCount: operation.keyCount)
         }
     }
 
@@ -99,7 +159,15 @@ final class VersionLedger: Sendable {
     func read(_ keys: [Int], _ operation: Call.Operation, on instance: Instance, _ body: () async throws -> [Int: Int]) async {
         let call = recorder.beginCall(operation, key: keys[0], on: instance)
         let start = recorder.now
-        let versions = await recorder.run(call, body)
+        let probe = probe(of: instance)
+        let countsBefore = probe?.readCounts
+        let versions = await run(call, for: keys, probe: probe) {
+            let versions = try await body()
+            if let probe, let countsBefore, probe.readCounts.hasOnlyNearHits(since: countsBefore) {
+                recorder.update { $0.calls[call].isNearHit = true }
+            }
+            return versions
+        }
         let databaseTime = databaseTime(for: keys, during: start..<recorder.now)
         recorder.update { $0.calls[call].databaseTime = databaseTime }
         guard let versions else { return }
@@ -118,7 +186,7 @@ final class VersionLedger: Sendable {
     func violations(of freshness: Freshness, in history: History, until end: SimulatedTime = .never) -> [String] {
         let state = state.withLock { $0 }
         let changes = state.changes.mapValues { changes in
-            changes.map { change in
+            changes.filter { !$0.isRetracted }.map { change in
                 let call = history.calls[change.call]
                 var checked = Freshness.Change(version: change.version, isRemoval: change.isRemoval, call: call)
                 checked.followsLoadClosely = state.queries[call.key, default: []].lazy.map(\.lowerBound).contains { start in

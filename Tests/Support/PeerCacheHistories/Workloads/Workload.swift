@@ -26,6 +26,8 @@ struct Client: Sendable {
     var makeCallWhileSeparated: Action = {}
     /// Makes one random read on such an instance while it merges with the others.
     var readWhileMerging: Action = {}
+    /// Each of these reads is repeated in a task of its own, so a read that waits for a sick owner does not hold up the others.
+    var hotReads: [Action] = []
     /// Runs on one instance before the first episode.
     var prepare: Action = {}
     /// Runs on every instance after the last episode, and reads everything.
@@ -44,15 +46,15 @@ extension Scenario {
         case .loadedValues:
             [LoadedValues.ordinary(copies: copies, recorder)]
         case .nearValues:
-            [NearValues(recorder)]
+            [NearValues(recorder), HotValues.cacheOnly(recorder)]
         case .stampedes:
             [Stampedes(recorder)]
         case .writtenValues:
-            [WrittenValues.ordinary(copies: copies, recorder)]
+            [WrittenValues.ordinary(copies: copies, recorder), HotValues.ordinary(copies: copies, recorder)]
         case .sessions where episodes.contains(where: \.separatesVictim):
-            [WrittenValues.sessions(named: "sessions", recorder), SeparatedLogouts(recorder)]
+            [WrittenValues.sessions(named: "sessions", recorder), HotValues.logins(recorder), SeparatedLogouts(recorder)]
         case .sessions:
-            [WrittenValues.sessions(named: "sessions", recorder)]
+            [WrittenValues.sessions(named: "sessions", recorder), HotValues.logins(recorder)]
         case .strictValues where instanceCount < CacheOptions.strict.copies:
             // An odd instance would leave no quorum.
             [StrictValues.ordinary(recorder), WrittenValues.strict(recorder)]

@@ -4,6 +4,7 @@ import PeerCache
 struct WrittenValues: Workload {
     /// The three calls that the workload makes, on a cache or on a session store.
     private struct Store: Sendable {
+        let probe: CacheProbe
         let get: @Sendable (_ key: Int) async throws -> Int?
         let set: @Sendable (_ key: Int, _ version: Int) async throws -> Void
         let remove: @Sendable (_ key: Int) async throws -> Void
@@ -15,8 +16,6 @@ struct WrittenValues: Workload {
     private static let idleKeys = 1_000..<1_024
     /// The value that a separated instance writes to idle keys. The established cluster's values must win the merge.
     private static let foreignVersion = -1
-    /// A write without a response cannot take effect later than this after its start.
-    private static let lateWriteWindow = Deployment.requestTimeout + .seconds(1)
 
     private let name: String
     private let freshness: Freshness
@@ -35,7 +34,12 @@ struct WrittenValues: Workload {
     private init(name: String, options: CacheOptions, freshness: Freshness, _ recorder: Recorder) {
         self.init(name: name, freshness: freshness, recorder) { peer in
             let cache = peer.cache(name, key: Int.self, value: Int.self, options: options)
-            return Store(get: { try await cache.get($0) }, set: { try await cache.set($0, $1) }, remove: { try await cache.remove($0) })
+            return Store(
+                probe: CacheProbe(cache, on: peer),
+                get: { try await cache.get($0) },
+                set: { try await cache.set($0, $1) },
+                remove: { try await cache.remove($0) }
+            )
         }
     }
 
@@ -43,7 +47,7 @@ struct WrittenValues: Workload {
         var freshness = Freshness(.primaryBackup)
         freshness.durability = .onceReplicated
         freshness.copies = copies
-        freshness.lag = LoadedValues.nearFor
+        freshness.nearFor = LoadedValues.nearFor
         // Without this option, a read that reaches no replica would look like a lost value.
         let options = CacheOptions(copies: copies, throwsIfUnreachable: true)
         return WrittenValues(name: "values", options: options, freshness: freshness, recorder)
@@ -64,9 +68,11 @@ struct WrittenValues: Workload {
     static func sessions(named name: String, _ recorder: Recorder) -> WrittenValues {
         var freshness = Freshness(.primaryBackup)
         freshness.durability = .onceAcknowledged
+        freshness.usesReadLeases = true
         return WrittenValues(name: name, freshness: freshness, recorder) { peer in
             let sessions = SessionStore(peer, name: name, options: .sessions(ttl: .hours(1)))
             return Store(
+                probe: CacheProbe(caches: [name], on: peer),
                 get: { try await sessions.get("session-\($0)") },
                 set: { try await sessions.set("session-\($0)", $1) },
                 remove: { try await sessions.remove("session-\($0)") },
@@ -80,6 +86,9 @@ struct WrittenValues: Workload {
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let store = makeStore(peer)
+        if freshness.faultTolerance == .primaryBackup {
+            values.add(instance, probe: store.probe) { key in await get(key, store, on: instance) }
+        }
         var client = Client { await makeCall(store, on: instance) }
         client.makeCallWhileSeparated = { await overwriteIdleKey(store, on: instance) }
         if freshness.faultTolerance == .regional {
@@ -119,8 +128,7 @@ struct WrittenValues: Workload {
     /// Whether an earlier write of the key is still running, or could still take effect.
     private func hasWriter(_ key: Int) -> Bool {
         guard let latest = values.latestChange(of: key), latest.outcome != .succeeded else { return false }
-        let writerEndedAt = recorder.update { $0.lifetimes[latest.instance].endedAt }
-        return recorder.now < min(latest.end, writerEndedAt) + Self.lateWriteWindow
+        return recorder.now < recorder.update { $0.latestEffect(of: latest) }
     }
 
     private func get(_ key: Int, _ store: Store, on instance: Instance) async {
