@@ -57,10 +57,10 @@ final class ServiceCluster: Sendable {
     // MARK: Starting and stopping
 
     @discardableResult
-    func startInstance(port: Int) async throws -> ServiceInstance {
+    func startInstance(port: Int, role: CachePeerConfiguration.Role = .peer) async throws -> ServiceInstance {
         let process = SimulatedProcess(on: runtime, wallClockError: .zero)
         let startup = Task(executorPreference: process) {
-            let instance = try ServiceInstance(port: port, seeds: Self.ports, process: process, database: self.database)
+            let instance = try ServiceInstance(port: port, role: role, seeds: Self.ports, process: process, database: self.database)
             try await instance.peer.start { error in Issue.record(error) }
             return instance
         }
@@ -74,10 +74,27 @@ final class ServiceCluster: Sendable {
         running.withLock { running in running.removeAll { $0.port == instance.port } }
     }
 
+    /// Stops an instance as a deploy does.
+    func stop(_ instance: ServiceInstance) async throws {
+        try await instance.run { await $0.peer.stop() }
+        kill(instance)
+    }
+
+    /// Changes the links between some instances and all others.
+    func isolate(_ minority: [ServiceInstance], _ condition: LinkCondition = .dropping) {
+        let majority = instances.filter { instance in !minority.contains { $0.port == instance.port } }
+        for instance in minority {
+            for other in majority {
+                instance.process.setLink(to: other.process, condition)
+            }
+        }
+    }
+
     private func stop() async throws {
         let stops = instances.map { instance in
             instance.process.setPool(.healthy)
             instance.process.resume()
+            isolate([instance], .healthy)
             return instance.start { await $0.peer.stop() }
         }
         for stop in stops {

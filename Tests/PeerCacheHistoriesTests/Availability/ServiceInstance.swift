@@ -11,18 +11,22 @@ struct ServiceInstance: Sendable {
         case getOrLoad
     }
 
+    static let sessionsName = "sessions"
+
     let port: Int
     let process: SimulatedProcess
     let peer: CachePeer
     let rows: Cache<Int, Int>
     let sessions: SessionStore
+    let visits: Cache<Int, Int>
     private let rowsWithoutLoader: Cache<Int, Int>
     private let database: ServiceDatabase
 
     /// Must be called in `process`.
-    init(port: Int, seeds: [Int], process: SimulatedProcess, database: ServiceDatabase) throws {
+    init(port: Int, role: CachePeerConfiguration.Role, seeds: [Int], process: SimulatedProcess, database: ServiceDatabase) throws {
         var configuration = CachePeerConfiguration(cluster: "service")
         configuration.bind.port = port
+        configuration.role = role
         configuration.discovery = .peers(seeds.map { "127.0.0.1:\($0)" })
         configuration.memory = .megabytes(4)
         configuration.minimumPeers = 3
@@ -34,7 +38,8 @@ struct ServiceInstance: Sendable {
         peer = try CachePeer(configuration: configuration)
         rows = peer.cache("rows", key: Int.self, value: Int.self) { key in try await database.query(key, from: port) }
         rowsWithoutLoader = peer.cache("rows-without-loader", key: Int.self, value: Int.self)
-        sessions = SessionStore(peer, name: "sessions", options: .sessions(ttl: .hours(1)))
+        sessions = SessionStore(peer, name: Self.sessionsName, options: .sessions(ttl: .hours(1)))
+        visits = peer.cache("visits", key: Int.self, value: Int.self, options: .cacheOnly())
     }
 
     func start<Value: Sendable>(_ body: @escaping @Sendable (ServiceInstance) async throws -> Value) -> Task<Value, any Error> {
