@@ -7,8 +7,10 @@ import PeerCache
 ///     get session… ID, set session… VALUE ID, remove session… ID
 ///     get counter… ID, increment counter… ID     `increment` answers with the new value
 ///     get row… ID, invalidate row… ID            a row is loaded from the file $PEERCACHE_DATABASE/KEY
+///     invalidate-checked row… ID                 answers `ok queued` if any removal is still unconfirmed
 ///     get price… ID, set price… VALUE ID         prices have one copy, and are read through the near cache
 ///     get role… ID, invalidate-tag role… ID      like a row, but nil is cached too, and the key is also the tag
+///     owner KEY ID                               answers with the ID of the owner of a session, row or price
 ///     local-hits CACHE ID                        answers with the number of hits that needed no other peer
 ///     replication ID                             answers `ok PLACEMENT-DIGEST SLOTS-OUT-OF-SYNC`
 struct ApplicationCaches: Sendable {
@@ -21,9 +23,8 @@ struct ApplicationCaches: Sendable {
 
     init(_ peer: CachePeer) {
         self.peer = peer
-        let durable = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
-        sessions = peer.cache("sessions", key: String.self, value: String.self, options: durable)
-        counters = peer.cache("counters", key: String.self, value: Int.self, options: durable)
+        sessions = peer.cache("sessions", key: String.self, value: String.self, options: .cacheOnly())
+        counters = peer.cache("counters", key: String.self, value: Int.self, options: .cacheOnly())
         prices = peer.cache("prices", key: String.self, value: String.self, options: .init(copies: 1))
         let database = ProcessInfo.processInfo.environment["PEERCACHE_DATABASE"]
         rows = peer.cache("rows", key: String.self, value: String.self) { key in
@@ -60,6 +61,15 @@ struct ApplicationCaches: Sendable {
             try await sessions.remove(key)
         case ("invalidate", 3) where key.hasPrefix("row"):
             await rows.invalidate(key)
+        case ("invalidate-checked", 3) where key.hasPrefix("row"):
+            await rows.invalidate(key)
+            return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "ok queued"
+        case ("owner", 3) where key.hasPrefix("session"):
+            return answer(for: try await sessions.explain(key).owner)
+        case ("owner", 3) where key.hasPrefix("row"):
+            return answer(for: try await rows.explain(key).owner)
+        case ("owner", 3) where key.hasPrefix("price"):
+            return answer(for: try await prices.explain(key).owner)
         case ("increment", 3) where key.hasPrefix("counter"):
             let count = try await counters.update(key) { (count: inout Int?) -> Int? in
                 count = (count ?? 0) + 1

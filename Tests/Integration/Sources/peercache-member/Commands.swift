@@ -16,6 +16,8 @@ import PeerCache
 ///
 /// The response is `ID ok [VALUE]`, `ID miss`, `ID indeterminate` or `ID failed CODE`.
 ///
+/// `watch CACHE COMMAND… ID` runs a read, and adds the word `near` to its response if the near cache has certainly served it.
+///
 /// `state` responds with `ID ok MEMBERS SILENT REASONS`:
 /// - `MEMBERS` is the number of members that hold slots.
 /// - `SILENT` is the number of strict-cache slots on which this peer does not vote yet.
@@ -30,6 +32,7 @@ struct Commands: Sendable {
     private let derived: DerivedCaches
     private let decoding: DecodingCaches?
     private let gated: GatedCaches?
+    private let logins: Logins?
     private let renewing: RenewingCaches?
     private let privateTypes: PrivateTypes?
     private let releases: ReleaseCaches?
@@ -40,6 +43,7 @@ struct Commands: Sendable {
         derived = DerivedCaches(peer)
         decoding = Scenario.selected == .decoding ? DecodingCaches(peer) : nil
         gated = Scenario.selected == .loading ? GatedCaches(peer) : nil
+        logins = Scenario.selected == .logins ? Logins(peer) : nil
         renewing = Scenario.selected == .renewal ? RenewingCaches(peer) : nil
         privateTypes = Scenario.selected == .privateTypes ? PrivateTypes(peer) : nil
         releases = Scenario.selected == .releases ? ReleaseCaches(peer) : nil
@@ -60,6 +64,11 @@ struct Commands: Sendable {
     }
 
     private func answer(_ words: [String]) async -> String {
+        #if !RELEASED
+        if words[0] == "watch", words.count > 3 {
+            return await answer(Array(words.dropFirst(2)), watching: words[1])
+        }
+        #endif
         do {
             if let answer = try await application.answer(words) {
                 return answer
@@ -74,6 +83,9 @@ struct Commands: Sendable {
                 return answer
             }
             if let answer = try await gated?.answer(words) {
+                return answer
+            }
+            if let answer = try await logins?.answer(words) {
                 return answer
             }
             if let answer = try await renewing?.answer(words) {
@@ -113,6 +125,15 @@ struct Commands: Sendable {
             return "failed \(type(of: error))"
         }
     }
+
+    #if !RELEASED
+    private func answer(_ words: [String], watching cacheName: String) async -> String {
+        guard let before = ReadCounts(ofCache: cacheName, on: peer) else { return "failed unknownCache" }
+        let answer = await answer(words)
+        let isNearHit = ReadCounts(ofCache: cacheName, on: peer)?.hasOnlyNearHits(since: before) == true
+        return isNearHit && answer.hasPrefix("ok ") ? "\(answer) near" : answer
+    }
+    #endif
 
     private func cache(_ key: String) -> Cache<String, String> {
         key.hasPrefix("fast") ? fast : key.hasPrefix("near") ? near : key.hasPrefix("short") ? short : strict

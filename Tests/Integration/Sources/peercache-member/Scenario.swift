@@ -6,6 +6,8 @@ enum Scenario: String {
     case decoding
     /// Adds ``GatedCaches``.
     case loading
+    /// Adds ``Logins``.
+    case logins
     /// Adds ``PrivateTypes``.
     case privateTypes
     /// Adds ``ReleaseCaches``.

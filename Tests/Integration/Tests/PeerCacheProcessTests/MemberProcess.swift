@@ -25,6 +25,7 @@ final class MemberProcess: @unchecked Sendable {
     enum Scenario: String {
         case decoding
         case loading
+        case logins
         case privateTypes
         case releases
         case renewal
