@@ -12,6 +12,9 @@ WORKLOAD = (
     ("get", "session"),
     ("set", "session"),
     ("remove", "session"),
+    ("get", "login"),
+    ("set", "login"),
+    ("remove", "login"),
     ("get", "counter"),
     ("increment", "counter"),
     ("get", "row"),
@@ -23,6 +26,8 @@ WORKLOAD = (
     ("claim", "claim"),
     ("publish", "feed"),
 )
+# The checks of these keys would prove little if their reads did not use the near cache.
+NEAR_CACHED = ("login", "row", "price")
 # The default `nearFor`, in seconds.
 NEAR_FOR = 1
 # A fault affects one member in five, so most calls succeed. The limit is much lower to allow for timeouts on a busy machine.
@@ -46,7 +51,7 @@ def possibly_applied(calls: list[Call], *operations: str) -> list[Call]:
 
 def check_sessions(history: History) -> Iterator[Violation]:
     """A read returns the latest acknowledged write, a concurrent write, or a write whose outcome is unknown."""
-    for calls in history.calls_by_key("session").values():
+    for calls in (history.calls_by_key("session") | history.calls_by_key("login")).values():
         writes = possibly_applied(calls, "set", "remove")
         for read in acknowledged(calls, "get"):
             horizon = history.visibility_horizon(read)
@@ -94,30 +99,40 @@ def check_counters(history: History) -> Iterator[Violation]:
                 yield Violation("increment doubled", [f"at most {limit} increments can have been applied", call])
 
 
+def must_see(read: Call, change: Call, history: History) -> bool:
+    """When a change returns without being queued, no healthy member reads the old value, unless the key's owner is sick."""
+    if change.is_queued or read.start <= change.end or history.involves_victim(change, read):
+        return False
+    return change.end + NEAR_FOR < read.start or not history.was_machine_busy(change, read)
+
+
 def check_rows(history: History) -> Iterator[Violation]:
-    """Once the cluster has settled, no member returns a row that is older than an invalidation."""
+    """No healthy member returns a row that is older than an invalidation. Once the cluster has settled, no member does."""
     for calls in history.calls_by_key("row").values():
         invalidations = acknowledged(calls, "invalidate")
         for read in acknowledged(calls, "get"):
             if read.value is None:
                 yield Violation("row is missing although the database has it", [read])
-            elif read.audit is not None:
-                missed = [call for call in invalidations if call.end < read.start and call.value > read.value]
-                if missed:
-                    yield Violation("old row after an invalidation", [missed[-1], read])
+                continue
+            missed = [call for call in invalidations if call.end < read.start and call.value > read.value]
+            binding = [call for call in missed if read.audit is not None or must_see(read, call, history)]
+            if binding:
+                yield Violation("old row after an invalidation", [binding[-1], read])
 
 
 def check_near_cache(history: History) -> Iterator[Violation]:
-    """No read returns a price that was overwritten more than `nearFor` earlier. Prices have no replicas, so no fault excuses an old one."""
+    """No healthy member returns an overwritten price. Prices have no replicas, so no fault excuses one for longer than `nearFor`."""
     for calls in history.calls_by_key("price").values():
         writes = acknowledged(calls, "set")
         by_value = {write.value: write for write in writes}
         for read in acknowledged(calls, "get"):
             # A write whose outcome is unknown may have taken effect at any time, so its value is not checked.
             if source := by_value.get(read.value):
-                missed = [write for write in writes if source.end < write.start and write.end + NEAR_FOR < read.start]
-                if missed:
-                    yield Violation("near-cache entry stale for longer than nearFor", [source, missed[0], read])
+                missed = [write for write in writes if source.end < write.start and write.end < read.start]
+                if overdue := [write for write in missed if write.end + NEAR_FOR < read.start]:
+                    yield Violation("near-cache entry stale for longer than nearFor", [source, overdue[0], read])
+                elif binding := [write for write in missed if must_see(read, write, history)]:
+                    yield Violation("old price after a write", [source, binding[0], read])
 
 
 def confirmation_time(invalidation: Call, attempts: list[Call]) -> float:
@@ -187,6 +202,9 @@ def check_progress(history: History) -> Iterator[Violation]:
         successes = len(acknowledged(attempts, operation))
         if successes == 0 or successes < MIN_SUCCESS_RATE * len(attempts):
             yield Violation("no progress", [f"{operation} {prefix}: {successes} of {len(attempts)} calls succeeded"])
+    for prefix in NEAR_CACHED:
+        if not any(call.is_near_hit and call.key.startswith(prefix) for call in calls):
+            yield Violation("no progress", [f"get {prefix}: no read was a near-cache hit"])
 
 
 def check(history: History) -> list[Violation]:

@@ -49,7 +49,7 @@ class Cluster:
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=log_file,
-                env=os.environ | {"PEERCACHE_DATABASE": str(self.database)},
+                env=os.environ | {"PEERCACHE_DATABASE": str(self.database), "PEERCACHE_SCENARIO": "logins"},
             )
         member = Member(name, host, process, log, self.history)
         self._started.append(member)
@@ -64,10 +64,26 @@ class Cluster:
         return member
 
     def choose_victim(self, random: Random) -> Member:
-        """Returns a random member, or in half of the cases the member that last ran the singleton."""
+        """Returns a random member, or in half of the cases the member that last ran the singleton, and records it in the running fault."""
         victim, wants_holder = random.choice(self.members), random.random() < 0.5
         holder = next((event.member for event in reversed(self.history.events) if event.kind == "work"), None)
-        return next((member for member in self.members if wants_holder and member.name == holder), victim)
+        victim = next((member for member in self.members if wants_holder and member.name == holder), victim)
+        self.history.faults[-1].victims.append(victim.name)
+        return victim
+
+    async def owners(self, keys: list[str]) -> dict[str, str]:
+        """Returns the name of each key's owner. The cluster must have settled."""
+        names = {member.peer_id: member.name for member in self.members}
+        owners = {}
+        for key in keys:
+            try:
+                answer = await self.members[0].request(f"owner {key}")
+            except TimeoutError:
+                answer = None
+            if answer is None or answer[-1] not in names:
+                raise ClusterHung(f"{self.members[0].name} names no member as the owner of {key}: {answer}")
+            owners[key] = names[answer[-1]]
+        return owners
 
     async def stop_member(self, member: Member) -> None:
         """Drains the member and shuts it down gracefully, as a deploy does."""

@@ -4,6 +4,7 @@ import asyncio
 from random import Random
 
 from cluster import Cluster
+from network import Direction
 
 
 async def kill(cluster: Cluster, random: Random) -> str:
@@ -47,6 +48,25 @@ async def partition(cluster: Cluster, random: Random) -> str:
     return f"isolated {victim.name} for {seconds} s"
 
 
-FAULTS = {fault.__name__: fault for fault in (kill, replace, join, pause, partition)}
+async def one_way(cluster: Cluster, random: Random) -> str:
+    victim, direction, seconds = cluster.choose_victim(random), random.choice(list(Direction)), random.choice([1, 3])
+    cluster.network.isolate(victim.host, [direction])
+    await asyncio.sleep(seconds)
+    cluster.network.heal()
+    return f"dropped the {direction.name.lower()} packets of {victim.name} for {seconds} s"
+
+
+async def firewall(cluster: Cluster, random: Random) -> str:
+    # The other members take the victim for crashed within a second, so a short fault is enough for a takeover.
+    victim, seconds = cluster.choose_victim(random), random.choice([1, 3])
+    cluster.network.raise_firewall(victim.host)
+    await asyncio.sleep(seconds)
+    cluster.network.lower_firewall(victim.host)
+    return f"rejected the connections of {victim.name} for {seconds} s"
+
+
+FAULTS = {fault.__name__: fault for fault in (kill, replace, join, pause, partition, one_way, firewall)}
+# These faults need network namespaces.
+NETWORK_FAULTS = {"partition", "one_way", "firewall"}
 # Owners keep answering during these faults, so reads must not be stale.
 GRACEFUL = {"replace", "join"}

@@ -9,6 +9,11 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
 
+# A near-cache hit needs no other member. If one takes this many seconds, its member has not had the processor.
+STALL = 0.1
+# The other members may treat a member as slow for this many seconds after a stall.
+STALL_MEMORY = 1
+
 
 class Outcome(str, enum.Enum):
     OK = "ok"
@@ -31,9 +36,15 @@ class Call:
     error: str = ""
     # Set on the reads of an audit, which runs while the cluster is settled and nothing is written.
     audit: int | None = None
+    # Whether the near cache has certainly served this read.
+    is_near_hit: bool = False
+    # Whether this row's invalidation returned while its member had removals queued.
+    is_queued: bool = False
+    # The ID that a login returned.
+    session_id: str | None = None
 
     def __str__(self) -> str:
-        result = self.error or self.outcome.value
+        result = self.error or ("near hit" if self.is_near_hit else self.outcome.value)
         return f"[{self.start:.3f}, {self.end:.3f}] {self.member}: {self.operation} {self.key} = {self.value} ({result})"
 
 
@@ -48,6 +59,9 @@ class Fault:
     # When the cluster had settled again.
     end: float = math.inf
     detail: str = ""
+    victims: list[str] = field(default_factory=list)
+    # The member that owned each row and price before the fault.
+    owners: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass
@@ -94,11 +108,35 @@ class History:
         """Returns the time before which every acknowledged write must be visible to the read.
 
         This is normally the start of the read. While an owner is unresponsive, a replica may answer without the latest writes.
+        A near cache may not, because these keys have read leases.
         """
+        if read.is_near_hit:
+            return read.start
         for fault in self.faults:
             if fault.allows_stale_reads and fault.start <= read.end and read.start <= fault.end:
                 return min(read.start, fault.replicated_until)
         return read.start
+
+    def involves_victim(self, change: Call, read: Call) -> bool:
+        """Returns whether a fault has hit the writer, the reader or the key's owner at a time when it could hold up the change."""
+        for fault in self.faults:
+            is_exposed = fault.replicated_until <= change.end and change.start <= fault.end and fault.start <= read.end
+            involved = {change.member, read.member, fault.owners.get(read.key)}
+            if fault.allows_stale_reads and is_exposed and not involved.isdisjoint(fault.victims):
+                return True
+        return False
+
+    def was_machine_busy(self, change: Call, read: Call) -> bool:
+        """Returns whether a member was slow without an injected fault, so that the change may not have waited for it."""
+        for call in self.calls:
+            is_stall = call.is_near_hit and call.end - call.start > STALL
+            if is_stall and change.start - STALL_MEMORY <= call.end and call.start <= read.end and not self._ran_on_victim(call):
+                return True
+        return False
+
+    def _ran_on_victim(self, call: Call) -> bool:
+        faults = (fault for fault in self.faults if fault.allows_stale_reads and call.member in fault.victims)
+        return any(fault.start <= call.end and call.start <= fault.end for fault in faults)
 
     def save(self, path: Path) -> None:
         path.write_text(json.dumps(dataclasses.asdict(self)))

@@ -15,12 +15,26 @@ CALL_LIMIT = 60
 ERRORS_WITHOUT_EFFECT = {"loadTimedOut", "notRunning", "overloaded", "peerUnreachable"}
 
 
+def usual_command(operation: str, key: str, value: int | None) -> str:
+    prefix = key.split("-")[0]
+    match operation, prefix:
+        case "set", _:
+            return f"set {key} {value}"
+        case "get", _:
+            return f"watch {prefix}s get {key}"
+        case "invalidate", "row":
+            return f"invalidate-checked {key}"
+        case _:
+            return f"{operation} {key}"
+
+
 class Member:
     def __init__(self, name: str, host: int, process: asyncio.subprocess.Process, log: Path, history: History) -> None:
         self.name = name
         self.host = host
         # None until the process listens.
         self.address: str | None = None
+        self.peer_id: str | None = None
         self.has_exited = False
         self._process = process
         self._log = log
@@ -46,19 +60,27 @@ class Member:
         finally:
             del self._pending[request_id]
 
-    async def call(self, operation: str, key: str, value: int | None = None) -> Call:
-        """Runs a cache operation and records it in the history."""
+    async def call(self, operation: str, key: str, value: int | None = None, command: str | None = None) -> Call:
+        """Runs a cache operation and records it in the history. `command` replaces the usual line of the protocol."""
         call = Call(self.name, operation, key, value, start=self._history.now())
         self._history.calls.append(call)
         try:
-            answer = await self.request(f"set {key} {value}" if operation == "set" else f"{operation} {key}")
+            answer = await self.request(command or usual_command(operation, key, value))
         except TimeoutError:
             call.outcome = Outcome.HUNG
             return call
         call.end = self._history.now()
         match answer:
+            case ["miss"] if operation == "set":
+                call.outcome, call.error = Outcome.REJECTED, "logged out"
             case ["ok"] | ["miss"]:
                 call.outcome = Outcome.OK
+            case ["ok", "queued"]:
+                call.outcome, call.is_queued = Outcome.OK, True
+            case ["ok", result, "near"] if result.isdigit():
+                call.outcome, call.value, call.is_near_hit = Outcome.OK, int(result), True
+            case ["ok", session_id] if command and command.startswith("log-in "):
+                call.outcome, call.session_id = Outcome.OK, session_id
             case ["ok", result] if result.isdigit():
                 call.outcome, call.value = Outcome.OK, int(result)
             case ["failed", code] if code in ERRORS_WITHOUT_EFFECT:
@@ -96,6 +118,7 @@ class Member:
                 event = json.loads(line)
                 if event["kind"] == "listens":
                     self.address = event["detail"]
+                    self.peer_id = event["peer"]
             elif line.startswith(b"!"):
                 _, kind, nanoseconds, value = line.decode().split()
                 self._history.events.append(Event(self.name, kind, int(nanoseconds) / 1e9 - self._history.origin, int(value)))

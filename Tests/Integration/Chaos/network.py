@@ -1,11 +1,20 @@
 """Where members run: on the loopback interface, or in network namespaces that can be partitioned."""
 
+import enum
 import os
 import shutil
 import subprocess
+from collections.abc import Iterable
 from typing import Self
 
 HOSTS = range(6)
+
+
+class Direction(enum.Enum):
+    """The values select a port of the bridge in an nftables rule."""
+
+    OUTGOING = "iifname"
+    INCOMING = "oifname"
 
 
 class Loopback:
@@ -76,17 +85,30 @@ class Namespaces:
     def seeds(self, running: list[str]) -> list[str]:
         return [self.bind_address(host) for host in HOSTS]
 
-    def isolate(self, host: int) -> None:
-        """Makes the bridge silently drop every packet from or to the host."""
-        self._nft(f"""
-            add table bridge partition
-            add chain bridge partition packets {{ type filter hook forward priority 0; }}
-            add rule bridge partition packets iifname host{host} drop
-            add rule bridge partition packets oifname host{host} drop
-        """)
+    def isolate(self, host: int, directions: Iterable[Direction] = Direction) -> None:
+        """Makes the bridge silently drop the host's packets in the given directions."""
+        script = [
+            "add table bridge partition",
+            "add chain bridge partition packets { type filter hook forward priority 0; }",
+            *(f"add rule bridge partition packets {direction.value} host{host} drop" for direction in directions),
+        ]
+        self._nft(self._switch, "\n".join(script) + "\n")
 
     def heal(self) -> None:
-        self._nft("delete table bridge partition\n")
+        self._nft(self._switch, "delete table bridge partition\n")
+
+    def raise_firewall(self, host: int) -> None:
+        """Makes the host answer every TCP packet with a reset, so that it looks like a machine whose process has crashed."""
+        script = """
+            add table inet firewall
+            add chain inet firewall packets { type filter hook input priority 0; }
+            add rule inet firewall packets iifname eth0 tcp flags & rst == 0 reject with tcp reset
+            add rule inet firewall packets iifname eth0 meta l4proto udp reject
+        """
+        self._nft(self._namespace(host), script)
+
+    def lower_firewall(self, host: int) -> None:
+        self._nft(self._namespace(host), "delete table inet firewall\n")
 
     def _namespace(self, host: int) -> str:
         return f"{self._switch}-{host}"
@@ -102,5 +124,5 @@ class Namespaces:
     def _configure(self, namespace: str, commands: list[str]) -> None:
         subprocess.run(["ip", "-netns", namespace, "-batch", "-"], input="\n".join(commands) + "\n", text=True, check=True)
 
-    def _nft(self, script: str) -> None:
-        subprocess.run(["ip", "netns", "exec", self._switch, "nft", "--file", "-"], input=script, text=True, check=True)
+    def _nft(self, namespace: str, script: str) -> None:
+        subprocess.run(["ip", "netns", "exec", namespace, "nft", "--file", "-"], input=script, text=True, check=True)

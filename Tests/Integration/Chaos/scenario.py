@@ -43,10 +43,11 @@ class Scenario:
             yield from self._random.sample(kinds, len(kinds))
 
     async def _inject(self, kind: str) -> None:
+        owners = await self._cluster.owners(self._workload.near_cached_keys)
         replicated_until = self._history.now()
         async with self._workload.running():
             await asyncio.sleep(1)
-            fault = Fault(kind, kind not in GRACEFUL, replicated_until, start=self._history.now())
+            fault = Fault(kind, kind not in GRACEFUL, replicated_until, start=self._history.now(), owners=owners)
             self._history.faults.append(fault)
             fault.detail = await FAULTS[kind](self._cluster, self._random)
             await self._cluster.settle()

@@ -14,8 +14,13 @@ def call(start: float, command: str, value: int | None = None, outcome: Outcome 
     return Call("m0", operation, key, value, start, start + 1, outcome, audit=audit)
 
 
-def fault(kind: str, allows_stale_reads: bool) -> Fault:
-    return Fault(kind, allows_stale_reads, replicated_until=5, start=10, end=20)
+def near_hit(start: float, key: str, value: int, member: str = "m1", seconds: float = 0.001) -> Call:
+    return Call(member, "get", key, value, start, start + seconds, Outcome.OK, is_near_hit=True)
+
+
+def fault(kind: str, allows_stale_reads: bool, owner: str = "m3") -> Fault:
+    """Returns a fault of the member m2."""
+    return Fault(kind, allows_stale_reads, replicated_until=5, start=10, end=20, victims=["m2"], owners={"row": owner, "price": owner})
 
 
 class CheckerTestCase(unittest.TestCase):
@@ -64,6 +69,17 @@ class SessionTests(CheckerTestCase):
         pause = fault("pause", allows_stale_reads=True)
         self.expect(["session lost"], call(0, "set session", 1), call(12, "get session"), faults=[pause])
 
+    def test_finds_a_logged_out_session_in_the_near_cache_of_a_victim(self) -> None:
+        for key in ("session", "login"):
+            changes, faults = (call(0, f"set {key}", 1), call(11, f"remove {key}")), [fault("partition", allows_stale_reads=True)]
+            self.expect([], *changes, call(13, f"get {key}", 1), faults=faults)
+            self.expect([], *changes, near_hit(11.5, key, 1, "m2"), faults=faults)
+            self.expect(["session resurrected"], *changes, near_hit(12.1, key, 1, "m2"), faults=faults)
+
+    def test_finds_a_session_after_the_faster_of_two_logouts(self) -> None:
+        slow = Call("m3", "remove", "login", None, 2, 9, Outcome.OK)
+        self.expect(["session resurrected"], call(0, "set login", 1), slow, call(3, "remove login"), near_hit(5, "login", 1))
+
 
 class CounterTests(CheckerTestCase):
     checker = checkers.check_counters
@@ -86,6 +102,10 @@ class CounterTests(CheckerTestCase):
         self.expect([], *earlier, call(12, "get counter", 1), faults=[pause])
         self.expect(["increment lost"], *earlier, call(12, "increment counter", 1), faults=[pause])
 
+    def test_finds_an_old_count_in_the_near_cache_during_a_fault(self) -> None:
+        increments = call(0, "increment counter", 1), call(11, "increment counter", 2)
+        self.expect(["increment lost"], *increments, near_hit(13, "counter", 1, "m2"), faults=[fault("pause", allows_stale_reads=True)])
+
     def test_finds_a_doubled_increment(self) -> None:
         self.expect(["increment doubled"], call(0, "increment counter", 2))
 
@@ -96,8 +116,29 @@ class CounterTests(CheckerTestCase):
 class RowTests(CheckerTestCase):
     checker = checkers.check_rows
 
-    def test_accepts_an_old_row_until_the_audit(self) -> None:
-        self.expect([], call(0, "invalidate row", 2), call(2, "get row", 1), call(4, "get row", 2, audit=0))
+    def test_finds_an_old_row_right_after_an_invalidation(self) -> None:
+        self.expect([], call(0, "invalidate row", 2), near_hit(0.9, "row", 1))
+        self.expect(["old row after an invalidation"], call(0, "invalidate row", 2), near_hit(1.001, "row", 1))
+
+    def test_accepts_an_old_row_after_a_queued_invalidation_until_the_audit(self) -> None:
+        queued = call(0, "invalidate row", 2)
+        queued.is_queued = True
+        self.expect([], queued, call(2, "get row", 1), call(4, "get row", 2, audit=0))
+        self.expect(["old row after an invalidation"], queued, call(4, "get row", 1, audit=0))
+
+    def test_accepts_an_old_row_only_if_the_fault_hits_the_reader_or_the_owner(self) -> None:
+        invalidation, old = call(11, "invalidate row", 2), ["old row after an invalidation"]
+        self.expect([], invalidation, near_hit(12.1, "row", 1, "m2"), faults=[fault("pause", True)])
+        self.expect([], invalidation, near_hit(12.1, "row", 1), faults=[fault("pause", True, owner="m2")])
+        self.expect(old, invalidation, near_hit(12.1, "row", 1), faults=[fault("pause", True)])
+        self.expect(old, invalidation, near_hit(12.1, "row", 1, "m2"), faults=[fault("replace", False, owner="m2")])
+
+    def test_accepts_an_old_row_within_near_for_if_a_member_has_stalled(self) -> None:
+        invalidation, stall = call(11, "invalidate row", 2), near_hit(11, "price", 1, seconds=0.5)
+        self.expect([], invalidation, stall, near_hit(12.1, "row", 1))
+        self.expect(["old row after an invalidation"], invalidation, stall, near_hit(13.1, "row", 1))
+        stall.member = "m2"
+        self.expect(["old row after an invalidation"], invalidation, stall, near_hit(12.1, "row", 1), faults=[fault("pause", True)])
 
     def test_finds_an_old_row(self) -> None:
         self.expect(["old row after an invalidation"], call(0, "invalidate row", 2), call(2, "get row", 1, audit=0))
@@ -109,8 +150,11 @@ class RowTests(CheckerTestCase):
 class NearCacheTests(CheckerTestCase):
     checker = checkers.check_near_cache
 
-    def test_accepts_an_old_price_within_near_for(self) -> None:
-        self.expect([], call(0, "set price", 1), call(2, "set price", 2), call(3.9, "get price", 1), call(9, "get price", 2))
+    def test_accepts_an_old_price_within_near_for_only_on_a_victim(self) -> None:
+        writes, faults = (call(0, "set price", 1), call(11, "set price", 2)), [fault("partition", True)]
+        self.expect([], *writes, near_hit(12.9, "price", 1, "m2"), faults=faults)
+        self.expect(["old price after a write"], *writes, near_hit(12.001, "price", 1), faults=faults)
+        self.expect(["old price after a write"], *writes, near_hit(12.001, "price", 1))
 
     def test_accepts_concurrent_writes_in_either_order(self) -> None:
         self.expect([], call(0, "set price", 1), call(0.5, "set price", 2), call(9, "get price", 1))
@@ -194,7 +238,16 @@ class ProgressTests(CheckerTestCase):
 
     def others(self) -> list[Call]:
         """Returns one successful call of every kind except `increment`."""
-        return [call(12, f"{operation} {key}", 1) for operation, key in checkers.WORKLOAD if operation != "increment"]
+        calls = [call(12, f"{operation} {key}", 1) for operation, key in checkers.WORKLOAD if operation != "increment"]
+        for read in calls:
+            read.is_near_hit = read.operation == "get"
+        return calls
+
+    def test_requires_near_cache_hits(self) -> None:
+        calls = [*self.others(), call(12, "increment counter", 1)]
+        for read in calls:
+            read.is_near_hit = read.is_near_hit and read.key != "login"
+        self.expect(["no progress"], *calls, faults=[fault("kill", allows_stale_reads=True)])
 
     def test_requires_every_kind_of_call_after_the_first_fault(self) -> None:
         faults = [fault("kill", allows_stale_reads=True)]

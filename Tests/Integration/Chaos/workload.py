@@ -1,4 +1,4 @@
-"""The calls of a web service: sessions, counters, database rows, and pages built from them. Also the audit that reads them all back."""
+"""The calls of a web service: logins, sessions, counters, database rows, and pages built from them. Also the audit that reads them all back."""
 
 import asyncio
 import contextlib
@@ -6,13 +6,15 @@ import itertools
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from random import Random
 
-from cluster import Cluster
+from cluster import Cluster, ClusterHung
 from history import Call, Outcome
 from member import Member
 
 SESSIONS, COUNTERS, ROWS, PAGES = 300, 40, 40, 10
 # There are few prices and they are rarely written, so that their near-cache entries are renewed several times.
 PRICES = 10
+# There are so few logins that every member reads each of them several times per read lease.
+LOGINS = 3
 # Each fault gets new rate-limited keys. There are few of them, so that they reach their limit around the time of the fault.
 LIMITED_KEYS = 6
 # A paused member gets no more calls once this many are waiting.
@@ -29,6 +31,10 @@ class Workload:
         self._unique = itertools.count(1)
         self._sessions = [f"session-{next(self._unique)}" for _ in range(SESSIONS)]
         self._logged_out: list[str] = []
+        # The logins that are being read, and the session IDs of all logins.
+        self._logins: list[str] = []
+        self._session_ids: dict[str, str] = {}
+        self._prices = [f"price-{number}" for number in range(PRICES)]
         self._counters = [f"counter-{number}" for number in range(COUNTERS)]
         # A page shows the version of the row that has the same key. Invalidating that key reaches the page only through its dependencies.
         self._rows = [f"row-{number}" for number in range(ROWS)] + [f"page-{number}" for number in range(PAGES)]
@@ -38,7 +44,17 @@ class Workload:
         # The member that last invalidated each row, until the next audit.
         self._invalidated_by: dict[str, str] = {}
 
+    @property
+    def near_cached_keys(self) -> list[str]:
+        """The keys whose reads may be stale only if a fault hits their owner, the reader or the writer."""
+        return [key for key in self._rows if key.startswith("row")] + self._prices
+
     async def populate(self) -> None:
+        for _ in range(LOGINS):
+            key = await self._log_in(self._any_member())
+            if key is None:
+                raise ClusterHung("a login failed before the first fault")
+            self._logins.append(key)
         for key in self._rows:
             self._write_row(key)
         await in_batches(self._any_member().call("set", key, next(self._unique)) for key in self._sessions)
@@ -88,6 +104,9 @@ class Workload:
             self._read_session: 30,
             self._update_session: 6,
             self._log_out_and_in: 4,
+            self._read_login: 45,
+            self._save_login: 3,
+            self._replace_login: 2,
             self._increment: 20,
             self._read_counter: 5,
             self._read_row: 30,
@@ -119,6 +138,50 @@ class Workload:
         self._logged_out.append(old)
         await asyncio.gather(member.call("remove", old), member.call("set", new, next(self._unique)))
 
+    async def _read_login(self, member: Member) -> None:
+        await self._load(member, self._random.choice(self._logins))
+
+    async def _load(self, member: Member, key: str) -> None:
+        await member.call("get", key, command=f"watch logins load {self._session_ids[key]}")
+
+    async def _log_in(self, member: Member) -> str | None:
+        """Returns the key of the new login, which is also the name of its user, or None if the call has failed."""
+        value = next(self._unique)
+        key = f"login-{value}"
+        call = await member.call("set", key, value, command=f"log-in {key} {value}")
+        if call.session_id is None:
+            return None
+        self._session_ids[key] = call.session_id
+        return key
+
+    async def _save_login(self, member: Member) -> None:
+        key, value = self._random.choice(self._logins), next(self._unique)
+        await member.call("set", key, value, command=f"save {self._session_ids[key]} {value}")
+        await self._load_everywhere(key)
+
+    async def _replace_login(self, member: Member) -> None:
+        """Logs out on two members at once, because the second logout must also wait for the readers that the first has invalidated."""
+        index = self._random.randrange(LOGINS)
+        old = self._logins[index]
+        command = self._random.choice([f"log-out {self._session_ids[old]}", f"log-out-everywhere {old}"])
+        await asyncio.gather(self._log_out(member, old, command), self._log_out(self._any_member(), old, command))
+        if new := await self._log_in(self._any_member()):
+            self._logins[index] = new
+
+    async def _log_out(self, member: Member, key: str, command: str) -> None:
+        await member.call("remove", key, command=command)
+        await self._load_everywhere(key)
+
+    async def _load_everywhere(self, key: str) -> None:
+        """A paused member gets the read too, and answers it as soon as it resumes."""
+        await asyncio.gather(*(self._load(member, key) for member in self._cluster.members if member.calls_in_flight < MAX_CALLS_IN_FLIGHT))
+
+    async def _redirect(self, key: str) -> None:
+        """Reads a key right after it was changed. A random read would hardly ever overtake the invalidation."""
+        member = self._any_member()
+        if member.calls_in_flight < MAX_CALLS_IN_FLIGHT:
+            await member.call("get", key)
+
     async def _increment(self, member: Member) -> None:
         await member.call("increment", self._random.choice(self._counters))
 
@@ -132,12 +195,15 @@ class Workload:
         key = self._random.choice(self._rows)
         self._invalidated_by[key] = member.name
         await member.call("invalidate", key, self._write_row(key))
+        await self._redirect(key)
 
     async def _read_price(self, member: Member) -> None:
-        await member.call("get", f"price-{self._random.randrange(PRICES)}")
+        await member.call("get", self._random.choice(self._prices))
 
     async def _set_price(self, member: Member) -> None:
-        await member.call("set", f"price-{self._random.randrange(PRICES)}", next(self._unique))
+        key = self._random.choice(self._prices)
+        await member.call("set", key, next(self._unique))
+        await self._redirect(key)
 
     async def _set_expiring_value(self, member: Member) -> None:
         """Nothing reads these values. They are there because expiry in one cache must not affect the others."""
