@@ -4,16 +4,15 @@ import ShopAPI
 
 /// Check (b) updates products through one instance. Every other instance must drop its near-cache entry and return the new product.
 ///
-/// An update does not wait for the other instances to drop their entries (`failures.md`). A request right after the
-/// update may therefore still get the old product.
+/// An update waits until the other instances have dropped their entries, unless one is slow (`failures.md`). Only on a busy machine
+/// may a request right after the update still get the old product.
 struct CheckUpdate: Check {
     let letter = "b"
     let name = "an update reaches every other instance"
     private static let updates = 30
     /// How often each instance reads the product before the update. These reads populate the near caches.
     private static let readsBefore = 5
-    /// How long an instance may keep returning the old product. An instance that misses an invalidation returns the old product until its
-    /// near-cache entry expires. To detect that case, the limit is only a quarter of `CacheOptions.nearFor`.
+    /// A product that is still old after this long is reported separately, because its invalidation has probably been lost.
     private static let stalenessMax = Duration.milliseconds(250)
     /// How long an instance may return an old value even on a busy machine. This is `CacheOptions.nearFor`.
     static let stalenessWhenBusyMax = Duration.seconds(1)
@@ -58,7 +57,7 @@ struct CheckUpdate: Check {
         }
         return CheckOutcome(
             passed: timedOut == 0 && staleTimes.allSatisfy { $0 <= stalenessWhenBusyMax },
-            speedTarget: SpeedTarget(name: "visible within \(stalenessMax.inMilliseconds())", isMet: late == 0),
+            speedTarget: SpeedTarget(name: "visible at once", isMet: staleTimes.isEmpty),
             detail: detail,
             figures: [
                 "updates": Double(updates),

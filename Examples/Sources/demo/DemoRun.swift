@@ -19,6 +19,7 @@ struct DemoRun: Sendable {
         CheckBlockedPool(),
         CheckFeed(),
         CheckBrokenConnection(),
+        CheckLogout(),
     ]
 
     private let screen: Screen

@@ -10,6 +10,8 @@ struct HTTPResponse: Sendable {
     var keepsAlive: Bool
     /// Whether the response came from the response cache, which adds an `Age` header.
     var isCached = false
+    /// The name and value from the response's `Set-Cookie` header, in the form that a `Cookie` header takes.
+    var cookie: String?
 
     /// Throws if the response has another status than the expected one.
     /// - Parameter request: The description of the request for the error message.
@@ -81,10 +83,11 @@ struct HTTPConnection: Sendable {
         _ method: HTTPMethod,
         _ path: String,
         body: ByteBuffer? = nil,
+        cookie: String? = nil,
         timeout: Duration = HTTPConnection.defaultTimeout
     ) async throws -> HTTPResponse {
         let answer = channel.eventLoop.makePromise(of: HTTPResponse.self)
-        let exchange = HTTPExchange(method: method, path: path, body: body, timeout: TimeAmount(timeout), promise: answer)
+        let exchange = HTTPExchange(method: method, path: path, body: body, cookie: cookie, timeout: TimeAmount(timeout), promise: answer)
         // On a closed channel, the write fails before it reaches the handler, so the response promise must be failed here.
         channel.writeAndFlush(exchange).whenFailure { answer.fail($0) }
         return try await answer.futureResult.get()

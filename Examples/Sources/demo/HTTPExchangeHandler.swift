@@ -6,6 +6,7 @@ struct HTTPExchange: Sendable {
     var method: HTTPMethod
     var path: String
     var body: ByteBuffer?
+    var cookie: String?
     var timeout: TimeAmount
     var promise: EventLoopPromise<HTTPResponse>
 }
@@ -40,6 +41,9 @@ final class HTTPExchangeHandler: ChannelDuplexHandler {
 
         var head = HTTPRequestHead(version: .http1_1, method: exchange.method, uri: exchange.path)
         head.headers.add(name: "host", value: "127.0.0.1")
+        if let cookie = exchange.cookie {
+            head.headers.add(name: "cookie", value: cookie)
+        }
         if let body = exchange.body {
             head.headers.add(name: "content-type", value: "application/json")
             head.headers.add(name: "content-length", value: "\(body.readableBytes)")
@@ -56,6 +60,7 @@ final class HTTPExchangeHandler: ChannelDuplexHandler {
         case .head(let head):
             pending?.collected.status = head.status
             pending?.collected.isCached = head.headers.contains(name: "age")
+            pending?.collected.cookie = head.headers.first(name: "set-cookie")?.split(separator: ";").first.map { String($0) }
             pending?.collected.keepsAlive = head.isKeepAlive
         case .body(var part):
             pending?.collected.body.writeBuffer(&part)

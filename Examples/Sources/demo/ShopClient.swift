@@ -82,6 +82,28 @@ final class ShopClient {
         try await request(.GET, "/stats/queries?first=\(ids.lowerBound)&last=\(ids.upperBound)", as: ShopQueries.self).byProduct
     }
 
+    /// Logs a user in, and returns the session's cookie.
+    func logIn(_ name: String) async throws -> String {
+        let request = "\(shop.name): POST /session"
+        let response = try await send(.POST, "/session?name=\(name)")
+        guard response.status == .noContent, let cookie = response.cookie else {
+            throw UnexpectedResponse(request: request, response: response)
+        }
+        return cookie
+    }
+
+    /// Returns whether the shop accepts a session's cookie.
+    func accepts(cookie: String) async throws -> Bool {
+        let response = try await send(.GET, "/session", cookie: cookie)
+        guard response.status != .unauthorized else { return false }
+        try response.require(.ok, request: "\(shop.name): GET /session")
+        return true
+    }
+
+    func logOut(cookie: String) async throws {
+        try await send(.DELETE, "/session", cookie: cookie).require(.noContent, request: "\(shop.name): DELETE /session")
+    }
+
     func coordination() async throws -> ShopCoordination {
         try await request(.GET, "/coordination", as: ShopCoordination.self)
     }
@@ -113,10 +135,11 @@ final class ShopClient {
         _ method: HTTPMethod,
         _ path: String,
         body: ByteBuffer? = nil,
+        cookie: String? = nil,
         timeout: Duration = HTTPConnection.defaultTimeout
     ) async throws -> HTTPResponse {
         let connection = try await openConnection()
-        return try await connection.send(method, path, body: body, timeout: timeout)
+        return try await connection.send(method, path, body: body, cookie: cookie, timeout: timeout)
     }
 
     /// Returns the current connection, or a new one if that has been closed.
