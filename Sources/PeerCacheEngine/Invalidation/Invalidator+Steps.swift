@@ -112,6 +112,10 @@ extension Invalidator {
 
     /// Removes entries on all members, and then notifies the other regions. Returns the stamp of the removal.
     func removeAtMembers(_ removed: RemovedEntries, until deadline: MonotonicTime, waiting policy: WaitPolicy) async throws -> Stamp {
+        // An observer without members fails with a more precise error below.
+        if !cluster.isObserver {
+            try checkHasJoined()
+        }
         let stamp: Stamp
         switch removed {
         case .all:

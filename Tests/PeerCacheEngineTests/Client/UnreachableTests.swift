@@ -77,6 +77,15 @@ import PeerCacheTestTraits
         #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
     }
 
+    /// The peer knows no other member yet, so nobody else would remove anything.
+    @Test func peerThatHasNotJoinedDoesNotConfirmBulkRemovals() async throws {
+        let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
+        let cache = peer.cache("rows", key: Int.self, value: String.self)
+        peer.cluster.lifecycle.enter(.discovering(peer.transport, deadline: nil))
+        try await expectError(.indeterminate) { try await cache.removeAll(tagged: "tag") }
+        try await expectError(.indeterminate) { try await cache.removeAll() }
+    }
+
     /// A peer learns of a cache from another peer's announcement before it registers that cache itself. This can happen if an application
     /// creates its session store after starting the peer.
     @Test func throwsIfUnreachableAppliesToCacheAnnouncedByAnotherPeer() async throws {
