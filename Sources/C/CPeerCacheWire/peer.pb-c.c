@@ -67,6 +67,12 @@ void   peercache__slot_report_response__init
   static const Peercache__SlotReportResponse init_value = PEERCACHE__SLOT_REPORT_RESPONSE__INIT;
   *message = init_value;
 }
+void   peercache__lagging_reader__init
+                     (Peercache__LaggingReader         *message)
+{
+  static const Peercache__LaggingReader init_value = PEERCACHE__LAGGING_READER__INIT;
+  *message = init_value;
+}
 void   peercache__slots_since__init
                      (Peercache__SlotsSince         *message)
 {
@@ -1637,11 +1643,11 @@ static const ProtobufCFieldDescriptor peercache__slot_report_response__field_des
   {
     NULL, /* CODE_SIZE */
     71,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Peercache__SlotReportResponse, near_confirmed_ago_ms),
-    NULL,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Peercache__SlotReportResponse, n_lagging_readers),
+    offsetof(Peercache__SlotReportResponse, lagging_readers),
+    &peercache__lagging_reader__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1664,6 +1670,62 @@ const ProtobufCMessageDescriptor peercache__slot_report_response__descriptor =
   NULL, /* CODE_SIZE */
   3,  peercache__slot_report_response__number_ranges,
   (ProtobufCMessageInit) peercache__slot_report_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor peercache__lagging_reader__field_descriptors[3] =
+{
+  {
+    NULL, /* CODE_SIZE */
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__LaggingReader, id_high),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__LaggingReader, id_low),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__LaggingReader, confirmed_ago_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const ProtobufCIntRange peercache__lagging_reader__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor peercache__lagging_reader__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  NULL,NULL,NULL,NULL, /* CODE_SIZE */
+  sizeof(Peercache__LaggingReader),
+  3,
+  peercache__lagging_reader__field_descriptors,
+  NULL, /* CODE_SIZE */
+  1,  peercache__lagging_reader__number_ranges,
+  (ProtobufCMessageInit) peercache__lagging_reader__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor peercache__slots_since__field_descriptors[2] =

@@ -4,8 +4,6 @@
 final class InvalidationSender: Sendable {
     /// The sharer mask that includes every reader.
     static let allSharers = UInt64.max
-    /// A reader that a previous owner has reported is remembered for this long. By then it has recovered, or has been declared dead.
-    private static let inheritedFor = TimeSpan.seconds(10)
 
     /// What a response to a reader needs.
     struct Registration {
@@ -20,8 +18,7 @@ final class InvalidationSender: Sendable {
 
     /// An invalidation that a reader has not acknowledged.
     struct Unacknowledged: Sendable {
-        /// The reader, or `nil` for the readers of a previous owner. This peer cannot ask those.
-        let reader: PeerID?
+        let reader: PeerID
         let notice: ReaderLedger.Notice
     }
 
@@ -37,11 +34,9 @@ final class InvalidationSender: Sendable {
         var readers = SortedMap<PeerID, Reader>()
         /// The number of readers that were ever added. It selects the next reader's bit.
         var addedCount: UInt64 = 0
-        /// The last confirmation for any reader of a previous owner that may not know that slots have moved. Its read lease has ended.
-        var inherited: MonotonicTime?
 
         var hasUnacknowledged: Bool {
-            inherited != nil || readers.values.contains { $0.ledger.unacknowledged(.all) != nil }
+            readers.values.contains { $0.ledger.unacknowledged(.all) != nil }
         }
     }
 
@@ -85,14 +80,6 @@ final class InvalidationSender: Sendable {
     func readers(confirmedAfter time: MonotonicTime) -> [PeerID] {
         state.withLock { state in
             state.readers.compactMap { peer, reader in reader.ledger.exposure.confirmedAt > time ? peer : nil }
-        }
-    }
-
-    /// Takes on a lagging reader of an owner whose slots this peer may be about to serve.
-    func inheritReader(confirmedAt: MonotonicTime) {
-        state.withLock { state in
-            state.inherited = max(confirmedAt, state.inherited ?? confirmedAt)
-            hasUnacknowledged.store(true, ordering: .releasing)
         }
     }
 
@@ -155,19 +142,14 @@ final class InvalidationSender: Sendable {
     func unacknowledged(_ scope: ReaderLedger.Scope) -> [Unacknowledged] {
         guard hasUnacknowledged.load(ordering: .acquiring) else { return [] }
         return state.withLock { state in
-            var found = state.readers.compactMap { peer, reader in
+            state.readers.compactMap { peer, reader in
                 reader.ledger.unacknowledged(scope).map { Unacknowledged(reader: peer, notice: $0) }
             }
-            if let inherited = state.inherited {
-                found.append(Unacknowledged(reader: nil, notice: ReaderLedger.Notice(exposure: NearExposure(confirmedAt: inherited))))
-            }
-            return found
         }
     }
 
     func isAcknowledged(_ invalidation: Unacknowledged) -> Bool {
-        guard let peer = invalidation.reader else { return false }
-        return state.withLock { $0.readers[peer]?.ledger.isAcknowledged(invalidation.notice) ?? false }
+        state.withLock { $0.readers[invalidation.reader]?.ledger.isAcknowledged(invalidation.notice) ?? false }
     }
 
     func recordAcknowledgement(through number: UInt64, by peer: PeerID) {
@@ -186,9 +168,6 @@ final class InvalidationSender: Sendable {
         let lagging = state.withLock { state in
             // A reader that was wrongly declared dead can use its entries until its lease ends.
             state.readers.removeAll { peer, reader in gone.contains(peer) && reader.ledger.exposure.leaseEnd <= now }
-            if let inherited = state.inherited, now - inherited > Self.inheritedFor {
-                state.inherited = nil
-            }
             hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)
             return state.readers.compactMap { peer, reader in reader.hasMissedInvalidation ? peer : nil }
         }

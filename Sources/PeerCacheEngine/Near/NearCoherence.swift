@@ -129,6 +129,20 @@ package final class NearCoherence: Sendable {
         sender.send(.slots(SlotSet(slots)), toSharers: InvalidationSender.allSharers)
     }
 
+    /// Invalidates slots at the readers that their previous owner could not reach. This peer's changes then wait for those readers too.
+    /// - Parameter slots: The slots on which that owner has reported. This peer may only be their replica.
+    func adopt(_ readers: [LaggingReader], of slots: SlotSet) {
+        guard !readers.isEmpty else { return }
+        let routing = table.routing
+        let owned = SlotSet(slots.slots.filter { routing.placement.owner(of: $0) == routing.me })
+        guard !owned.isEmpty else { return }
+        let now = ClusterClock.monotonicNow
+        for reader in readers where reader.id != routing.me {
+            _ = register(reader.id, at: now - reader.confirmedAgo)
+            sender.send(.slots(owned), to: reader.id)
+        }
+    }
+
     /// Invalidates one reader's entry for a key, unless the clock reading in the entry's stamp is later than `clock`.
     func invalidate(_ hash: UInt64, through clock: ClockReading, at peer: PeerID) {
         let stamp = Stamp(clock: clock, origin: .max)

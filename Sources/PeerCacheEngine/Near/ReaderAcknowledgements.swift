@@ -20,7 +20,7 @@ final class ReaderAcknowledgements: Sendable {
     /// - Parameter caller: The peer that has requested the change. It drops its own entries when it receives the response.
     func request(_ scope: ReaderLedger.Scope, waiting wait: ReaderWait?, except caller: PeerID? = nil) -> PendingReaders? {
         guard let wait else { return nil }
-        let invalidations = unacknowledged(scope).filter { caller == nil || $0.reader != caller }
+        let invalidations = unacknowledged(scope).filter { $0.reader != caller }
         return request(invalidations, waiting: wait)
     }
 
@@ -38,19 +38,19 @@ final class ReaderAcknowledgements: Sendable {
         for peer in others {
             sender.send(.everything, to: peer)
         }
-        let invalidations = unacknowledged(.slots).filter { $0.reader.map(others.contains) ?? false }
+        let invalidations = unacknowledged(.slots).filter { others.contains($0.reader) }
         return request(invalidations, waiting: wait)
     }
 
-    /// Returns how long ago a reader that has not acknowledged a loss of slots last had its entries confirmed, or `nil` if all have.
-    func laggingReaderConfirmedAgo() -> TimeSpan? {
-        guard let confirmedAt = unacknowledged(.slots).map(\.notice.exposure.confirmedAt).max() else { return nil }
-        return max(.zero, ClusterClock.monotonicNow - confirmedAt)
+    /// Returns the readers that have not acknowledged a loss of slots.
+    func laggingReaders() -> [LaggingReader] {
+        let now = ClusterClock.monotonicNow
+        return unacknowledged(.slots).map { LaggingReader(id: $0.reader, confirmedAgo: now - $0.notice.exposure.confirmedAt) }
     }
 
     private func unacknowledged(_ scope: ReaderLedger.Scope) -> [Unacknowledged] {
         var invalidations = sender.unacknowledged(scope)
-        invalidations.removeAll { $0.reader.map(hasGivenUpEntries) ?? false }
+        invalidations.removeAll { hasGivenUpEntries($0.reader) }
         return invalidations
     }
 
@@ -77,7 +77,8 @@ final class ReaderAcknowledgements: Sendable {
 
     /// - Parameter completion: Receives whether the reader has acknowledged. It may be called on any thread.
     private func ask(for invalidation: Unacknowledged, waiting policy: WaitPolicy, completion: @escaping @Sendable (Bool) -> Void) {
-        guard let reader = invalidation.reader, let connection = cluster.directory.connection(to: reader) else {
+        let reader = invalidation.reader
+        guard let connection = cluster.directory.connection(to: reader) else {
             completion(false)
             return
         }

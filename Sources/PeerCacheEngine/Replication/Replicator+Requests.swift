@@ -8,9 +8,9 @@ extension Replicator {
     package func send(_ request: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
         switch request {
         case .report(let slots, let placement):
-            await requestReport(PayloadEncoder.reportRequest(slots), placement, other)
+            await requestReport(on: slots, isMissed: false, placement, other)
         case .missed(let slots, let placement):
-            await requestReport(PayloadEncoder.reportRequest(slots, isMissed: true), placement, other)
+            await requestReport(on: slots, isMissed: true, placement, other)
         case .pull(let request, let since, let placement):
             await pull(request, since: since, placement: placement, other, call: call)
         case .compare(let buckets):
@@ -20,17 +20,15 @@ extension Replicator {
         }
     }
 
-    private func requestReport(_ encodedRequest: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Response {
-        let message = Message(.slotReport(placement: placement), body: encodedRequest)
+    private func requestReport(on slots: SlotSet, isMissed: Bool, _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Response {
+        let message = Message(.slotReport(placement: placement), body: PayloadEncoder.reportRequest(slots, isMissed: isMissed))
         let response = await cluster.call(other, message, timeout: Self.transferTimeout)
         switch response {
         case .body(let report):
             let result = report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
             if case .reported(let slotReport) = result {
                 applyMissedRemovals(after: slotReport, by: other)
-                if let age = slotReport.laggingReaderConfirmedAgo {
-                    coherence.sender.inheritReader(confirmedAt: ClusterClock.monotonicNow - age)
-                }
+                coherence.adopt(slotReport.laggingReaders, of: slots)
             }
             return result
         case .notOwner:

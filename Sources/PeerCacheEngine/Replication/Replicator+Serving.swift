@@ -43,7 +43,7 @@ extension Replicator {
                 handle(.missed(slots, reportedBy: requester))
             }
             guard var report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
-            report.laggingReaderConfirmedAgo = coherence.acknowledgements.laggingReaderConfirmedAgo()
+            report.laggingReaders = coherence.acknowledgements.laggingReaders()
             return slotExchange.encode(report)
         }
         // The requester does not know this peer's readers, so it must not serve until they have dropped the slots or lost their leases.

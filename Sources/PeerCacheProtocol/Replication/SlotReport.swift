@@ -6,9 +6,8 @@ package struct SlotReport: Hashable, Sendable {
     package var origin: ClockReading
     /// The slots that the peer served until they moved to the requester. They have their own field on the wire, outside ``bytes``.
     package var handedOff = SlotSet()
-    /// If a reader has not acknowledged that the peer has stopped serving slots, how long ago the peer last confirmed that reader's
-    /// near-cache entries. This also has its own field.
-    package var laggingReaderConfirmedAgo: TimeSpan?
+    /// The peer's readers that have not acknowledged that it has stopped serving slots. They also have their own field.
+    package var laggingReaders: [LaggingReader] = []
     /// The distinct `SlotCopy` values. There are only a few, because slots move in large sets.
     private var copies: [SlotCopy] = []
     /// Maps each slot to an element of `copies`, counting from 1. Zero means that there is no copy. The array is empty if `copies` is.

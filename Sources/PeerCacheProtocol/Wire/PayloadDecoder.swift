@@ -142,9 +142,8 @@ package enum PayloadDecoder {
             if message.handed_off.len > 0 {
                 report.handedOff = try slots(message.handed_off)
             }
-            if message.near_confirmed_ago_ms > 0 {
-                report.laggingReaderConfirmedAgo = .milliseconds(Int64(clamping: message.near_confirmed_ago_ms - 1))
-            }
+            guard message.n_lagging_readers <= WireLimits.membersMax else { throw .tooManyItems }
+            report.laggingReaders = WireDecoder.elements(message.lagging_readers, message.n_lagging_readers).map(LaggingReader.init)
             return report
         }
     }

@@ -31,9 +31,7 @@ package enum PayloadEncoder {
             if !report.handedOff.isEmpty {
                 message.handed_off = arena.data(report.handedOff.bytes)
             }
-            if let age = report.laggingReaderConfirmedAgo {
-                message.near_confirmed_ago_ms = UInt64(clamping: age.milliseconds) + 1
-            }
+            (message.n_lagging_readers, message.lagging_readers) = arena.messages(report.laggingReaders.map(\.encoded))
         }
     }
 

@@ -32,7 +32,8 @@ import Testing
         metadata 11/15, version_low 12/6, version_high 13/6, hlc 14/9, cause 15/6, since 16/9, accuser 17/7, started 18/9, \
         configured_weight 76/6
         SlotReportRequest: slots 1/15, missed 2/6
-        SlotReportResponse: clear_watermarks 4/16*, report 50/15, handed_off 70/15, near_confirmed_ago_ms 71/8
+        SlotReportResponse: clear_watermarks 4/16*, report 50/15, handed_off 70/15, lagging_readers 71/16*
+        LaggingReader: id_high 1/9, id_low 2/9, confirmed_ago_ms 3/6
         SlotsSince: since 1/9, slots 2/15
         CacheWatermark: cache 1/15, clock 2/9, origin 3/7
         Pull: slots 1/6*, bucket 2/6, bucket_only 3/12, checksums 71/9*, skipped_caches 100/15*, skipped_positions 101/9*, merge 102/12

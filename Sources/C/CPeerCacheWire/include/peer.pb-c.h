@@ -25,6 +25,7 @@ typedef struct Peercache__Gossip Peercache__Gossip;
 typedef struct Peercache__Member Peercache__Member;
 typedef struct Peercache__SlotReportRequest Peercache__SlotReportRequest;
 typedef struct Peercache__SlotReportResponse Peercache__SlotReportResponse;
+typedef struct Peercache__LaggingReader Peercache__LaggingReader;
 typedef struct Peercache__SlotsSince Peercache__SlotsSince;
 typedef struct Peercache__CacheWatermark Peercache__CacheWatermark;
 typedef struct Peercache__Pull Peercache__Pull;
@@ -251,11 +252,24 @@ struct  Peercache__SlotReportResponse
   Peercache__CacheWatermark **clear_watermarks;
   ProtobufCBinaryData report;
   ProtobufCBinaryData handed_off;
-  uint64_t near_confirmed_ago_ms;
+  size_t n_lagging_readers;
+  Peercache__LaggingReader **lagging_readers;
 };
 #define PEERCACHE__SLOT_REPORT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__slot_report_response__descriptor) \
-    , 0,NULL, {0,NULL}, {0,NULL}, 0 }
+    , 0,NULL, {0,NULL}, {0,NULL}, 0,NULL }
+
+
+struct  Peercache__LaggingReader
+{
+  ProtobufCMessage base;
+  uint64_t id_high;
+  uint64_t id_low;
+  uint32_t confirmed_ago_ms;
+};
+#define PEERCACHE__LAGGING_READER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__lagging_reader__descriptor) \
+    , 0, 0, 0 }
 
 
 struct  Peercache__SlotsSince
@@ -611,6 +625,9 @@ void   peercache__slot_report_request__init
 /* Peercache__SlotReportResponse methods */
 void   peercache__slot_report_response__init
                      (Peercache__SlotReportResponse         *message);
+/* Peercache__LaggingReader methods */
+void   peercache__lagging_reader__init
+                     (Peercache__LaggingReader         *message);
 /* Peercache__SlotsSince methods */
 void   peercache__slots_since__init
                      (Peercache__SlotsSince         *message);
@@ -700,6 +717,9 @@ typedef void (*Peercache__SlotReportRequest_Closure)
 typedef void (*Peercache__SlotReportResponse_Closure)
                  (const Peercache__SlotReportResponse *message,
                   void *closure_data);
+typedef void (*Peercache__LaggingReader_Closure)
+                 (const Peercache__LaggingReader *message,
+                  void *closure_data);
 typedef void (*Peercache__SlotsSince_Closure)
                  (const Peercache__SlotsSince *message,
                   void *closure_data);
@@ -773,6 +793,7 @@ extern const ProtobufCMessageDescriptor peercache__gossip__descriptor;
 extern const ProtobufCMessageDescriptor peercache__member__descriptor;
 extern const ProtobufCMessageDescriptor peercache__slot_report_request__descriptor;
 extern const ProtobufCMessageDescriptor peercache__slot_report_response__descriptor;
+extern const ProtobufCMessageDescriptor peercache__lagging_reader__descriptor;
 extern const ProtobufCMessageDescriptor peercache__slots_since__descriptor;
 extern const ProtobufCMessageDescriptor peercache__cache_watermark__descriptor;
 extern const ProtobufCMessageDescriptor peercache__pull__descriptor;
