@@ -29,16 +29,32 @@ extension Cache {
     ///   version without `update`.
     public func update<Result>(_ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result) async throws -> Result {
         let hashedKey = untyped.descriptor.key(key.keyBytes)
-        return try await self.change(hashedKey.bytes) { found in
+        let deadline = untyped.cluster.makeDeadline().time
+        var lastAction = UpdateAction.keep
+        let result = try await self.change(hashedKey.bytes) { found in
             var value = decodeWithoutReload(found, of: hashedKey)
             // The closure sees nil for an undecodable value. Leaving that nil in place must not remove a value that cannot be reloaded.
             let isRemovable = value != nil || (found != nil && untyped.descriptor.hasLoader)
             let result = try change(&value)
-            guard let value else {
-                return (isRemovable ? .write(.tombstone()) : .keep, result)
+            if let value {
+                lastAction = action(storing: try encode(value), ttl: ttl, replacing: found, under: hashedKey)
+            } else {
+                lastAction = isRemovable ? .write(.tombstone()) : .keep
             }
-            let encoded = try encode(value)
-            return (action(storing: encoded, ttl: ttl, replacing: found, under: hashedKey), result)
+            return (lastAction, result)
+        }
+        if case .keep = lastAction {
+            try await waitForReaders(of: hashedKey, until: deadline)
+        }
+        return result
+    }
+
+    /// An update that has found its result already stored must still wait for the near caches, which may have an older value.
+    private func waitForReaders(of key: HashedKey, until deadline: MonotonicTime) async throws {
+        do {
+            try await Deadline.limit(to: deadline) { try await untyped.primaryBackup.waitForReaders(of: key) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
         }
     }
 

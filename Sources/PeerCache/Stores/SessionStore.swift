@@ -235,15 +235,25 @@ public struct SessionStore: Sendable {
         guard StoredJSON.isValidKey(id) else { return false }
         return try await withKeys(for: id) { keys in
             let keys = try await logins.renew(keys.ticket, for: ttl ?? keys.lifetime) ? keys : keys.afterLogin
+            if StoredJSON.expiresImmediately(ttl) {
+                return try await expire(keys)
+            }
             return try await applyIfPresent(to: keys) { entry in
-                if StoredJSON.expiresImmediately(ttl) {
-                    return .remove
-                }
                 let data = makeData(entry.value)
                 guard let newTTL = ttl ?? renewedTTL(for: keys, remaining: entry.ttl) else { return .replace(data) }
                 return .store(data, ttl: newTTL)
             }
         }
+    }
+
+    /// Removes a session, and returns whether it existed.
+    private func expire(_ keys: SessionKeys) async throws -> Bool {
+        let isPresent = try await applyIfPresent(to: keys) { _ in .remove }
+        if !isPresent {
+            // A near cache can still have the session, if its removal is under way or its owner has evicted it.
+            try await removeSession(keys)
+        }
+        return isPresent
     }
 
     /// Returns the time to live that a request gives a session, or nil if the session keeps its expiry. A request neither shortens a session

@@ -129,6 +129,13 @@ extension PrimaryBackupCache {
         }
     }
 
+    /// Waits like a write until no reader has an older value than the owner, but changes nothing.
+    package func waitForReaders(of key: HashedKey) async throws {
+        guard cache.readerWait != nil else { return }
+        // No entry is older than this stamp, so the owner treats the removal as superseded.
+        _ = try await write(.tombstone(), to: key, olderThan: Stamp.zero.successor)
+    }
+
     /// Invalidates the near-cache entry after a remote owner has acknowledged a write, and journals the write if necessary.
     package func acknowledged(_ key: HashedKey, _ stamp: Stamp, isRemoval: Bool, by owner: PeerID) {
         nearCache.dropNear(key, below: stamp)

@@ -185,8 +185,11 @@ extension KeyOwner {
         case .replicate:
             nearCache.invalidateNearEntries(of: key, below: stamp)
         case .superseded:
-            // The write that has superseded this one may not have sent its invalidations yet.
-            nearCache.invalidateNearEntries(of: key, below: entries.knownStamp(key))
+            // The write that has superseded this one may not have sent its invalidations yet. If its value has been evicted, readers
+            // must drop that one too.
+            let known = entries.knownStamp(key)
+            let isStored = key.withView(entries.storedInfo) != nil
+            nearCache.invalidateNearEntries(of: key, below: isStored ? known : known.successor)
         case .refuse, .tooLate, .conflict:
             break
         }
