@@ -30,7 +30,7 @@ package final class Engine: Sendable {
     private let lookups: TaskOwner
     package let hotKeys = HotKeys()
     private let nearLoan: NearLoan
-    private let nearRenewer: NearRenewer
+    package let nearRenewer: NearRenewer
     private let nearValidator: NearValidator
     private let nearRenewals: NearRenewalServer
     private let tagForwarder: TagRemovalForwarder

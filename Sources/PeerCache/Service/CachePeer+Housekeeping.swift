@@ -15,7 +15,7 @@ extension CachePeer {
             _ = cluster.clock.detectSuspension()
             if cluster.clock.suspendedTime != suspendedTime {
                 let before = exchange(&suspendedTime, with: cluster.clock.suspendedTime)
-                handleSuspension(lasting: suspendedTime - before)
+                handleSuspension(lasting: suspendedTime - before, total: suspendedTime)
             }
             engine.tick()
             trackConditions()
@@ -44,13 +44,11 @@ extension CachePeer {
         cluster.health.process.recordTimer(lateness: now - dueAt, now: now)
     }
 
-    private func handleSuspension(lasting suspension: TimeSpan) {
-        // The near cache's clock stood still while the process was suspended, so its entries may be older than they appear.
-        // Validating them would not be enough, because they would then outlive their TTLs.
-        engine.coherence.near.removeAll()
+    private func handleSuspension(lasting suspension: TimeSpan, total: TimeSpan) {
         engine.replicator.lease.update { lease, now in
             lease.discardRenewals(suspendedFor: suspension, now: now)
         }
+        engine.nearRenewer.resume(afterSuspensionsOf: total)
     }
 
     /// Reports the metrics, and warns about refused loads at most once per minute.

@@ -31,7 +31,8 @@ package final class NearEntries: Sendable {
     }
 
     func invalidateNearEntries(of key: HashedKey, below stamp: Stamp) {
-        guard cache.usesNear else { return }
+        // Other peers can have entries from an earlier registration, even if this one has no near cache.
+        guard cache.usesNear || cache.readerWait != nil else { return }
         dropNear(key, below: stamp)
         coherence.changed(key.hash, stamp)
     }
@@ -104,6 +105,8 @@ package final class NearEntries: Sendable {
     package func nearInvalidationStamp(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         cache.types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
     }
+
+    var readLeaseNow: MonotonicTime { nearRenewer.readLeaseNow }
 
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
     func extend(_ key: KeyView) -> Bool {

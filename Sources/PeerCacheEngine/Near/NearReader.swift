@@ -17,8 +17,12 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let nearCache: Unmanaged<NearEntries>
     /// A copy of ``NearSampler/threshold``.
     private let sampleThreshold: UInt64
+    private let usesReadLeases: Bool
     /// An entry that is this close to its expiry is checked against the precise clock.
-    private let preciseClockMargin: TimeSpan
+    private var preciseClockMargin: TimeSpan {
+        // An owner relies on the end of a read lease, however far the coarse clock is behind.
+        usesReadLeases ? .max : Self.coarseClockMargin
+    }
     /// Whether the near cache is enabled and stores decoded values.
     @usableFromInline package let storesDecodedValues: Bool
     /// Whether the near cache is enabled and stores encoded values, so that each reader decodes its own object.
@@ -33,8 +37,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         storesEncodedValues = untyped.descriptor.usesNear && untyped.descriptor.copiesObjects
         nearCache = .passUnretained(untyped.nearCache)
         sampleThreshold = untyped.nearCache.sampler.threshold
-        // An owner relies on the end of a read lease, however far the coarse clock is behind.
-        preciseClockMargin = untyped.descriptor.usesReadLeases ? .max : Self.coarseClockMargin
+        usesReadLeases = untyped.descriptor.usesReadLeases
     }
 
     /// A near-cache entry that is protected from being freed until it is passed to `leave`.
@@ -63,7 +66,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
             return nil
         }
         let mayHaveExpired = entry.expires <= now + preciseClockMargin
-        if mayHaveExpired, entry.expires <= ClusterClock.monotonicNow.roundedDownToMilliseconds {
+        if mayHaveExpired, entry.expires <= preciseNow.roundedDownToMilliseconds {
             leave(hit)
             return mayExtend ? extendAndEnter(KeyView(bytes: key, hash: hash)) : nil
         }
@@ -75,6 +78,10 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
             nearCache._withUnsafeGuaranteedRef { $0.sampler.record(key, clock: entry.clock, scrambled) }
         }
         return hit
+    }
+
+    private var preciseNow: MonotonicTime {
+        usesReadLeases ? nearCache._withUnsafeGuaranteedRef { $0.readLeaseNow } : ClusterClock.monotonicNow
     }
 
     /// Extends an expired entry, and looks it up again. The second lookup notices an invalidation that has arrived in the meantime.

@@ -15,6 +15,7 @@ package final class NearRenewer: Sendable {
     private let replicator: Replicator
     private let server: NearRenewalServer
     private let leases = Lock(SortedMap<PeerID, NearLease>())
+    private let handledSuspensions: Atomic<TimeSpan>
 
     init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, replicator: Replicator, server: NearRenewalServer) {
         self.cluster = cluster
@@ -22,6 +23,7 @@ package final class NearRenewer: Sendable {
         self.coherence = coherence
         self.replicator = replicator
         self.server = server
+        handledSuspensions = Atomic(cluster.clock.suspendedTime)
     }
 
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
@@ -53,6 +55,21 @@ package final class NearRenewer: Sendable {
             renewIfDue(at: owner, now: now)
         }
         return isExtended
+    }
+
+    /// The monotonic time, plus any suspension of the host that ``resume(afterSuspensionsOf:)`` has not handled yet. The monotonic clock
+    /// stands still during a suspension, but an owner's clock does not.
+    var readLeaseNow: MonotonicTime { ClusterClock.continuousNow - handledSuspensions.load(ordering: .acquiring) }
+
+    /// Ends all read leases and drops all entries after the host was suspended.
+    /// - Parameter total: The time for which the host has been suspended since it started.
+    package func resume(afterSuspensionsOf total: TimeSpan) {
+        leases.withLock { leases in
+            leases.updateAll { _, lease in lease.endReadLease() }
+        }
+        // The entries may be older than they appear. Validating them would not be enough, because they would then outlive their TTLs.
+        coherence.near.removeAll()
+        handledSuspensions.store(total, ordering: .releasing)
     }
 
     private func renewIfDue(at owner: PeerID, now: MonotonicTime) {

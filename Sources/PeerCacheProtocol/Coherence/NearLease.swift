@@ -37,6 +37,8 @@ package struct NearLease: Sendable {
     /// The time at which the latest renewal was sent.
     private var sentAt: MonotonicTime?
     private var isRenewalInFlight = false
+    /// Whether ``sentAt`` can be trusted as the start of a read lease.
+    private var acceptsReadLease = false
 
     // The reads to report in the next renewal.
     private var reads: [NearRenewal.Reads] = []
@@ -74,6 +76,12 @@ package struct NearLease: Sendable {
         readLeaseWantedUntil = activeUntil
     }
 
+    /// Ends the read lease, and ignores the renewal in flight. Call this if the clock has stood still.
+    package mutating func endReadLease() {
+        readLeaseEnd = .distantPast
+        acceptsReadLease = false
+    }
+
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
     /// - Parameter interval: The time between two renewals.
     package mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
@@ -88,6 +96,7 @@ package struct NearLease: Sendable {
         var renewal = NearRenewal(position: position, reads: reads)
         renewal.wantsReadLease = wantsReadLease
         isRenewalInFlight = true
+        acceptsReadLease = wantsReadLease
         sentAt = now
         reads = []
         readCount = 0
@@ -107,7 +116,9 @@ package struct NearLease: Sendable {
         switch outcome {
         case .confirmed(let position, let readLease):
             confirmedAt = sentAt
-            readLeaseEnd = max(readLeaseEnd, sentAt + min(readLease, Self.readLeaseMax) - Self.clockDriftMax)
+            if acceptsReadLease {
+                readLeaseEnd = max(readLeaseEnd, sentAt + min(readLease, Self.readLeaseMax) - Self.clockDriftMax)
+            }
             self.position = position
         case .failed:
             break

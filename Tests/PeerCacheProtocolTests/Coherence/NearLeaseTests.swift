@@ -38,6 +38,20 @@ import Testing
         #expect(lease.confirmedAt == MonotonicTime(milliseconds: 1000))
     }
 
+    @Test func readLeaseCountsFromTheRequestAndEndsWithASuspension() {
+        var lease = NearLease()
+        read(&lease, at: 1000)
+        lease.wantReadLease()
+        #expect(lease.beginRenewal(now: MonotonicTime(milliseconds: 1000), interval: .milliseconds(300))?.wantsReadLease == true)
+        lease.finish(.confirmed(position: 1, readLease: .seconds(60)))
+        #expect(lease.readLeaseEnd == MonotonicTime(milliseconds: 1390))
+
+        #expect(lease.beginRenewal(now: MonotonicTime(milliseconds: 1100), interval: .milliseconds(300)) != nil)
+        lease.endReadLease()
+        lease.finish(.confirmed(position: 1, readLease: .milliseconds(400)))
+        #expect(lease.readLeaseEnd == .distantPast)
+    }
+
     @Test func renewalsStopSoonerAfterFewReads() {
         var lease = NearLease()
         read(&lease, at: 1000)
