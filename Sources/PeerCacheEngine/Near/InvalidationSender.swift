@@ -4,6 +4,9 @@
 final class InvalidationSender: Sendable {
     /// The sharer mask that includes every reader.
     static let allSharers = UInt64.max
+    /// How long after its last confirmation a departed reader is taken into account. This outlasts a read lease and the default `nearFor`.
+    /// A longer `nearFor` would hold up confirmed invalidations for too long after every crash.
+    static let departedReaderLifetime = TimeSpan.seconds(1)
 
     /// What a response to a reader needs.
     struct Registration {
@@ -28,6 +31,8 @@ final class InvalidationSender: Sendable {
         var ledger: ReaderLedger
         /// Whether an invalidation was lost. If so, the reader must be told to drop all entries from this owner.
         var hasMissedInvalidation = false
+        /// When the reader last failed to acknowledge in time.
+        var wasLateAt = MonotonicTime.distantPast
     }
 
     private struct State {
@@ -159,6 +164,20 @@ final class InvalidationSender: Sendable {
         }
     }
 
+    func recordLateAcknowledgement(by peer: PeerID) {
+        let now = ClusterClock.monotonicNow
+        state.withLock { state -> Void in
+            state.readers.change(peer) { $0.wasLateAt = now }
+        }
+    }
+
+    /// Returns whether a reader has been late so recently that it must get no read lease. On a link with varying delays, its health
+    /// recovers with each quick response, so it would delay changes again and again.
+    func isOnProbation(_ peer: PeerID) -> Bool {
+        let wasLateAt = state.withLock { $0.readers[peer]?.wasLateAt } ?? .distantPast
+        return ClusterClock.monotonicNow < wasLateAt + Sickness.recoveryTime
+    }
+
     // MARK: Periodic work
 
     /// Forgets departed readers, and tells each connected one that has missed an invalidation to drop all entries from this peer.
@@ -166,8 +185,10 @@ final class InvalidationSender: Sendable {
         let now = ClusterClock.monotonicNow
         let gone = state.withLock { $0.readers.keys }.filter(isGone)
         let lagging = state.withLock { state in
-            // A reader that was wrongly declared dead can use its entries until its lease ends.
-            state.readers.removeAll { peer, reader in gone.contains(peer) && reader.ledger.exposure.leaseEnd <= now }
+            // A reader that was wrongly declared dead can go on using its entries for a while.
+            state.readers.removeAll { peer, reader in
+                gone.contains(peer) && now - reader.ledger.exposure.confirmedAt > Self.departedReaderLifetime
+            }
             hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)
             return state.readers.compactMap { peer, reader in reader.hasMissedInvalidation ? peer : nil }
         }

@@ -12,8 +12,6 @@ package final class NearCoherence: Sendable {
     static let renewableFor = TimeSpan.seconds(3_600)
     /// If repairs affect more shared keys of a shard than this, the readers drop all entries from this peer instead of those keys.
     private static let repairedKeysPerShardMax = 64
-    /// The default `nearFor`. A longer one would hold up confirmed invalidations for too long after every crash.
-    private static let crashedReaderWaitMax = TimeSpan.seconds(1)
 
     /// Invalidations are sent under the directory's lock. A write that finds no sharers can then rely on theirs having been numbered.
     private final class Shard: Sendable {
@@ -247,7 +245,7 @@ package final class NearCoherence: Sendable {
 
     /// Waits until a member that seemed to crash can no longer use its entries. No owner keeps track of such a reader.
     func outlastCrashedReaders(nearFor: TimeSpan) async throws {
-        let end = lastCrashAt.load(ordering: .acquiring) + min(nearFor, Self.crashedReaderWaitMax)
+        let end = lastCrashAt.load(ordering: .acquiring) + min(nearFor, InvalidationSender.departedReaderLifetime)
         let now = ClusterClock.monotonicNow
         if now < end {
             try await ClusterClock.sleep(for: (end - now).duration)

@@ -25,18 +25,13 @@ struct NearRenewalServer: Sendable {
     private func confirmation(of renewal: NearRenewal, for reader: PeerID) -> NearConfirmation {
         guard let validation = renewal.validation else {
             // A read lease must end before another peer can replace this one, because that peer would not know of it.
-            let leaseEnd = renewal.wantsReadLease && mayHoldReadLease(reader) ? lease.endOfWrites : .distantPast
+            let grantsLease = renewal.wantsReadLease && coherence.acknowledgements.mayHoldReadLease(reader)
+            let leaseEnd = grantsLease ? lease.endOfWrites : .distantPast
             return coherence.confirmation(for: reader, after: renewal.position, leaseEnd: leaseEnd)
         }
         // Read the number first, so that every invalidation of a validated entry has a higher one.
         let number = coherence.latestNumber(for: reader)
         return NearConfirmation(number: number, position: renewal.position, verdicts: verdicts(on: validation, of: reader))
-    }
-
-    /// A sick reader gets no read lease, so it delays changes only until its current one has ended.
-    private func mayHoldReadLease(_ reader: PeerID) -> Bool {
-        let isMember = cluster.routing.view?.member(reader)?.status.isPlaced ?? false
-        return isMember && cluster.health.sustained(reader).isAnswering
     }
 
     /// Compares a reader's suspended entries with the stored values. The reader may be this peer.

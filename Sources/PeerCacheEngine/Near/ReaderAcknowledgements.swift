@@ -64,6 +64,12 @@ final class ReaderAcknowledgements: Sendable {
         guard !invalidations.isEmpty else { return nil }
         let pending = PendingReaders(count: invalidations.count)
         for invalidation in invalidations {
+            // The request still shows whether the reader has recovered.
+            if isKnownToBeSlow(invalidation.reader, waiting: wait) {
+                ask(for: invalidation, waiting: .unlessSlow()) { _ in }
+                outlast(invalidation, waiting: wait, pending)
+                continue
+            }
             ask(for: invalidation, waiting: .unlessSlow()) { [self] isAcknowledged in
                 if isAcknowledged {
                     pending.record(.complete)
@@ -73,6 +79,17 @@ final class ReaderAcknowledgements: Sendable {
             }
         }
         return pending
+    }
+
+    /// A throttled reader seems healthy between its pauses, and would otherwise delay a change in each of them.
+    private func isKnownToBeSlow(_ reader: PeerID, waiting wait: ReaderWait) -> Bool {
+        !cluster.health.sustained(reader).isAnswering || (wait == .untilLeaseEnds && sender.isOnProbation(reader))
+    }
+
+    /// Returns whether a peer may get a read lease. A sick one does not, so it delays changes only until its current lease has ended.
+    func mayHoldReadLease(_ reader: PeerID) -> Bool {
+        let isMember = cluster.routing.view?.member(reader)?.status.isPlaced ?? false
+        return isMember && !isKnownToBeSlow(reader, waiting: .untilLeaseEnds)
     }
 
     /// - Parameter completion: Receives whether the reader has acknowledged. It may be called on any thread.
@@ -85,7 +102,8 @@ final class ReaderAcknowledgements: Sendable {
         let number = invalidation.notice.number
         let message = Message(.acknowledgeInvalidations(through: number))
         let deadline = ClusterClock.monotonicNow + cluster.defaultTimeout.timeSpan
-        connection.call(message, until: deadline, waiting: policy) { [self] response in
+        // Reads that fill the connection must not make a healthy reader look sick. The deadline keeps these requests from piling up.
+        connection.call(message, until: deadline, waiting: policy, ignoresRequestLimit: true) { [self] response in
             switch response {
             // A peer of 0.6.0 rejects the request, but only after it has applied the invalidations that preceded it.
             case .ok, .rejected(.unsupported):
@@ -94,6 +112,9 @@ final class ReaderAcknowledgements: Sendable {
             // The connection was a duplicate, and has just been replaced.
             case .unanswered(.unreachable) where isReplaced(connection):
                 ask(for: invalidation, waiting: policy, completion: completion)
+            case .unanswered(.timedOut):
+                sender.recordLateAcknowledgement(by: reader)
+                completion(false)
             default:
                 completion(false)
             }

@@ -90,7 +90,7 @@ package final class PlacementUpdater: Sendable {
 
     private static func hasCrashedMember(_ view: MembershipView, since previous: MembershipView) -> Bool {
         view.members.contains { member in
-            member.status == .dead && member.cause == .crashed && previous.member(member.record.id)?.status.isPresent == true
+            member.status == .dead && member.cause != .silent && previous.member(member.record.id)?.status.isPresent == true
         }
     }
 

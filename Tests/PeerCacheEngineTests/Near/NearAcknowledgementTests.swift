@@ -86,6 +86,36 @@ import Testing
         }
     }
 
+    @Test(arguments: [0, 1]) func updateThatFindsItsResultStoredWaitsForTheEarlierInvalidation(caller: Int) async throws {
+        try await withCluster(of: 4) { peers in
+            let near = try await NearCluster(peers, options: CacheOptions())
+            try await withDelayedReader(near) {
+                async let first: Void = near.owner.set(near.key, "new")
+                try await ClusterClock.sleep(for: .milliseconds(5))
+                try await near.caches[caller].update(near.key) { $0 = "new" }
+                #expect(near.reader.nearValue(near.key) == nil)
+                try await first
+            }
+            try await near.reader.expect(near.key, "new")
+        }
+    }
+
+    @Test func readerThatKeepsPausingIsNotWaitedForAgain() async throws {
+        try await withCluster(of: 4) { peers in
+            let near = try await NearCluster(peers, options: CacheOptions())
+            var durations: [TimeSpan] = []
+            for _ in 0..<4 {
+                _ = try await near.reader.get(near.key)
+                try near.setLink(isBlocked: true)
+                durations.append(try await NearCluster.duration { try await near.owner.set(near.key, "new") })
+                try await ClusterClock.sleep(for: .milliseconds(400))
+                try near.setLink(isBlocked: false)
+                try await ClusterClock.sleep(for: .milliseconds(300))
+            }
+            #expect(durations.dropFirst().allSatisfy { $0 < .milliseconds(10) }, "\(durations)")
+        }
+    }
+
     @Test func changeWaitsForTheInvalidationOfADisplacedKey() async throws {
         try await withCluster(of: 4) { peers in
             let near = try await NearCluster(peers, options: CacheOptions())
