@@ -17,7 +17,9 @@ import Testing
         case removeMany
         case invalidateConfirmed
 
-        func apply(to key: Int, on instance: ServiceInstance) async throws {
+        /// Changes the first key, or all keys if the change is a batch.
+        func apply(to keys: [Int], on instance: ServiceInstance) async throws {
+            let key = keys[0]
             switch self {
             case .set:
                 try await instance.visits.set(key, 1)
@@ -28,9 +30,9 @@ import Testing
             case .remove:
                 try await instance.visits.remove(key)
             case .setMany:
-                try await instance.visits.setMany([key: 1])
+                try await instance.visits.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, 1) }))
             case .removeMany:
-                try await instance.visits.removeMany([key])
+                try await instance.visits.removeMany(keys)
             case .invalidateConfirmed:
                 try await instance.visits.invalidateConfirmed(key)
             }
@@ -62,14 +64,15 @@ import Testing
 
     // MARK: One owner
 
-    @Test(arguments: Change.allCases) func changeOutlastsTheLeaseOfACutOffReader(change: Change) async throws {
+    /// The first healthy instance owns the keys, so the writer is either the owner or another peer.
+    @Test(arguments: Change.allCases, 0..<2) func changeOutlastsTheLeaseOfACutOffReader(change: Change, writer: Int) async throws {
         try await ServiceCluster.run { cluster in
             let reader = cluster.victim
-            let key = try await cluster.keys(in: \.visits, ownedBy: cluster.healthy[0], notStoredBy: reader)[0]
-            try await cluster.lease([key], to: reader)
+            let keys = try await cluster.keys(in: \.visits, ownedBy: cluster.healthy[0], notStoredBy: reader)
+            try await cluster.lease(keys, to: reader)
             cluster.isolate([reader])
-            try await cluster.healthy[1].run { try await change.apply(to: key, on: $0) }
-            try await expectNoOldValue(of: [key], on: reader)
+            try await cluster.healthy[writer].run { try await change.apply(to: keys, on: $0) }
+            try await expectNoOldValue(of: [keys[0]], on: reader)
         }
     }
 
@@ -79,9 +82,9 @@ import Testing
             let key = try await cluster.keys(in: \.visits, ownedBy: cluster.healthy[0], notStoredBy: reader)[0]
             try await cluster.lease([key], to: reader)
             cluster.isolate([reader])
-            let first = cluster.healthy[1].start { try await change.apply(to: key, on: $0) }
+            let first = cluster.healthy[1].start { try await change.apply(to: [key], on: $0) }
             try await ClusterClock.sleep(for: .milliseconds(20))
-            try await cluster.healthy[2].run { try await change.apply(to: key, on: $0) }
+            try await cluster.healthy[2].run { try await change.apply(to: [key], on: $0) }
             try await expectNoOldValue(of: [key], on: reader)
             try await first.value
         }
@@ -132,6 +135,29 @@ import Testing
             for removal in removals {
                 try await removal.value
             }
+            try await leave
+        }
+    }
+
+    @Test func confirmedInvalidationCoversAReaderThatHasMissedTheHandoff() async throws {
+        try await ServiceCluster.run { cluster in
+            try await cluster.startInstance(port: ServiceCluster.sparePort)
+            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            let reader = cluster.victim
+            let leaver = cluster.healthy[2]
+            let keys = try await cluster.keys(in: \.rows, ownedBy: leaver, notStoredBy: reader)
+            _ = try await reader.run { try await $0.rows.getMany(keys) }
+
+            cluster.isolate([reader])
+            async let leave: Void = cluster.stop(leaver)
+            try await ClusterClock.sleep(for: .milliseconds(600))
+            for key in keys {
+                let attempt = await cluster.healthy[0].start { try await $0.rows.invalidateConfirmed(key) }.result
+                guard case .success = attempt else { continue }
+                let nearValue = try await reader.run { $0.rows.peek(key) }
+                #expect(nearValue == nil)
+            }
+            cluster.isolate([reader], .healthy)
             try await leave
         }
     }

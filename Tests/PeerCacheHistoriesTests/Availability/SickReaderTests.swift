@@ -15,11 +15,15 @@ import Testing
         case unheard
         /// The packets to the reader are dropped, so its requests for a read lease still arrive.
         case deaf
+        /// The reader's packets take up to a second, so it keeps asking for read leases.
+        case distant
     }
 
     private static let sessionDelayMax = Duration.milliseconds(500)
     /// A change that takes longer has waited for more than a few round trips and a preempted task.
-    private static let undelayedMax = Duration.milliseconds(50)
+    private static let undelayedMax = Duration.milliseconds(25)
+    /// Finding a peer slow takes less than this, so a change that takes longer has waited for a read lease.
+    private static let detectionTimeMax = Duration.milliseconds(100)
     private static let loginCount = 4
 
     private func inflict(_ sickness: Sickness, in cluster: ServiceCluster) {
@@ -29,6 +33,8 @@ import Testing
             reader.pause()
         case .cutOff:
             cluster.isolate([cluster.victim])
+        case .distant:
+            cluster.isolate([cluster.victim], .slow(.seconds(1)))
         case .unheard:
             for other in cluster.healthy {
                 reader.dropPackets(to: other.process)
@@ -67,9 +73,18 @@ import Testing
     @Test(arguments: Sickness.allCases) func sickReaderDelaysSessionChangesOnce(sickness: Sickness) async throws {
         try await ServiceCluster.run { cluster in
             let logins = try await makeHotLogins(in: cluster)
+            let reading = cluster.victim.start { instance in
+                while true {
+                    for login in logins {
+                        _ = try? await instance.sessions.get(login.id, as: Int.self)
+                    }
+                    try await ClusterClock.sleep(for: .milliseconds(50))
+                }
+            }
+            defer { reading.cancel() }
             inflict(sickness, in: cluster)
             var durations: [Duration] = []
-            try await cluster.repeating(for: .seconds(3)) {
+            try await cluster.repeating(for: .seconds(5)) {
                 let number = cluster.makeKey()
                 let login = logins[number % logins.count]
                 let writer = cluster.healthy[number % cluster.healthy.count]
@@ -86,34 +101,41 @@ import Testing
                 durations.append(duration)
             }
 
+            let leaseWaits = durations.filter { $0 > Self.detectionTimeMax }
+            #expect(leaseWaits.count == 1, "\(durations.map(\.millisecondsText))")
+            #expect(leaseWaits.allSatisfy { $0 <= Self.sessionDelayMax })
+            // Each of the other owners may have to find the reader slow too.
             let delays = durations.filter { $0 > Self.undelayedMax }
-            #expect(!delays.isEmpty)
-            #expect(delays.reduce(.zero, +) <= Self.sessionDelayMax, "\(durations)")
+            #expect(delays.count <= 1 + cluster.healthy.count)
         }
     }
 
-    @Test(arguments: Sickness.allCases) func ordinaryChangesDoNotWaitForASlowReader(sickness: Sickness) async throws {
+    /// A distant reader sometimes answers in time, and is then not known to be slow.
+    @Test(arguments: [Sickness.paused, .cutOff, .unheard, .deaf]) func ordinaryChangesDoNotWaitForASlowReader(
+        sickness: Sickness
+    ) async throws {
         try await ServiceCluster.run { cluster in
             let reader = cluster.victim
             let keys = try await cluster.keys(in: \.rows) { $0.first != reader.peer.id }.prefix(30)
             _ = try await reader.run { try await $0.rows.getMany(keys) }
             inflict(sickness, in: cluster)
 
-            // The first changes may be the ones that find the reader slow.
-            var remaining = keys
-            try await cluster.repeating(for: .milliseconds(500)) {
-                let key = remaining.removeFirst()
-                try await cluster.expectFast { try await cluster.healthy[0].run { await $0.rows.invalidate(key) } }
-            }
-            for key in remaining {
+            var durations: [Duration] = []
+            for key in keys {
                 let duration = try await cluster.duration {
                     try await cluster.healthy[key % cluster.healthy.count].run { instance in
                         try await instance.rows.set(key, 1)
                         await instance.rows.invalidate(key)
                     }
                 }
-                #expect(duration <= Self.undelayedMax)
+                durations.append(duration)
+                try await ClusterClock.sleep(for: .milliseconds(20))
             }
+
+            // Each owner may have to find the reader slow.
+            let delays = durations.filter { $0 > Self.undelayedMax }
+            #expect(delays.count <= cluster.healthy.count, "\(durations)")
+            #expect(delays.allSatisfy { $0 <= AvailabilityRules.waitMax }, "\(durations)")
         }
     }
 

@@ -26,7 +26,7 @@ final class HotValues: Workload {
     private static let placeCount = 6
     /// On average, this leaves a reader the time to fetch a value and to get a read lease before the next change.
     private static let changeIntervalMax = Duration.milliseconds(1_200)
-    private static let repetitionDelayMax = Duration.milliseconds(30)
+    private static let repetitionDelayMax = Duration.milliseconds(100)
     /// How long a removed key is still read.
     private static let retirementTime = Duration.milliseconds(700)
 
