@@ -64,8 +64,8 @@ final class ReaderAcknowledgements: Sendable {
         guard !invalidations.isEmpty else { return nil }
         let pending = PendingReaders(count: invalidations.count)
         for invalidation in invalidations {
-            // The request still shows whether the reader has recovered.
-            if isKnownToBeSlow(invalidation.reader, waiting: wait) {
+            // A lease makes it safe not to wait for such a reader's response. The request still shows whether it has recovered.
+            if wait == .untilLeaseEnds, wasRecentlySlow(invalidation.reader) {
                 ask(for: invalidation, waiting: .unlessSlow()) { _ in }
                 outlast(invalidation, waiting: wait, pending)
                 continue
@@ -82,14 +82,14 @@ final class ReaderAcknowledgements: Sendable {
     }
 
     /// A throttled reader seems healthy between its pauses, and would otherwise delay a change in each of them.
-    private func isKnownToBeSlow(_ reader: PeerID, waiting wait: ReaderWait) -> Bool {
-        !cluster.health.sustained(reader).isAnswering || (wait == .untilLeaseEnds && sender.isOnProbation(reader))
+    private func wasRecentlySlow(_ reader: PeerID) -> Bool {
+        !cluster.health.sustained(reader).isAnswering || sender.isOnProbation(reader)
     }
 
     /// Returns whether a peer may get a read lease. A sick one does not, so it delays changes only until its current lease has ended.
     func mayHoldReadLease(_ reader: PeerID) -> Bool {
         let isMember = cluster.routing.view?.member(reader)?.status.isPlaced ?? false
-        return isMember && !isKnownToBeSlow(reader, waiting: .untilLeaseEnds)
+        return isMember && !wasRecentlySlow(reader)
     }
 
     /// - Parameter completion: Receives whether the reader has acknowledged. It may be called on any thread.

@@ -100,9 +100,9 @@ import Testing
         }
     }
 
-    @Test func readerThatKeepsPausingIsNotWaitedForAgain() async throws {
+    @Test func readerThatKeepsPausingDelaysCacheOnlyChangesOnce() async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .cacheOnly())
             var durations: [TimeSpan] = []
             for _ in 0..<4 {
                 _ = try await near.reader.get(near.key)

@@ -72,6 +72,7 @@ import Testing
             peercache__member__descriptor,
             peercache__slot_report_request__descriptor,
             peercache__slot_report_response__descriptor,
+            peercache__lagging_reader__descriptor,
             peercache__slots_since__descriptor,
             peercache__cache_watermark__descriptor,
             peercache__pull__descriptor,
