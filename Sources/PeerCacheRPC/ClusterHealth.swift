@@ -13,7 +13,7 @@ package final class ClusterHealth: Sendable {
     private let isObserver: Bool
     private let periods = Lock(SortedMap<PeerID, Sickness>())
     let dials = Lock(PendingDials())
-    private let lastReturnAt = Lock<MonotonicTime?>(nil)
+    private let lastDisagreementAt = Lock<MonotonicTime?>(nil)
     private let hasLostMajority = Atomic(false)
 
     init(directory: ConnectionDirectory, table: RoutingTable, isObserver: Bool) {
@@ -70,18 +70,24 @@ package final class ClusterHealth: Sendable {
         }
         // The owner's takeover needs several rounds, so a throttled member delays it even if it is answering right now.
         let isAnyMemberAvoided = sickMembers.keys.contains { !sustained($0).isAnswering }
-        return isAnyMemberAvoided || isMemberReturning ? .otherMemberAvoided : .normal
+        return isAnyMemberAvoided || mayMembersDisagree ? .otherMemberAvoided : .normal
     }
 
     /// Records that a member, which may be this peer, is back after being declared dead.
     package func recordReturn() {
-        lastReturnAt.withLock { $0 = ClusterClock.monotonicNow }
+        lastDisagreementAt.withLock { $0 = ClusterClock.monotonicNow }
     }
 
-    /// A returning member may still be reconnecting to others, which this peer cannot tell from its own connections.
-    private var isMemberReturning: Bool {
-        guard let returnedAt = lastReturnAt.withLock({ $0 }) else { return false }
-        return ClusterClock.monotonicNow - returnedAt < Sickness.recoveryTime
+    /// Records that a member has been declared dead because it did not respond.
+    package func recordSilentDeath() {
+        lastDisagreementAt.withLock { $0 = ClusterClock.monotonicNow }
+    }
+
+    /// A returning member may still be reconnecting to others, and another member may still be challenging a verdict. Both delay takeovers,
+    /// and this peer cannot tell either from its own connections.
+    private var mayMembersDisagree: Bool {
+        guard let startedAt = lastDisagreementAt.withLock({ $0 }) else { return false }
+        return ClusterClock.monotonicNow - startedAt < Sickness.recoveryTime
     }
 
     /// Measures the thread pool, and updates ``sickMembers``. Call it every 100 ms, from one task.

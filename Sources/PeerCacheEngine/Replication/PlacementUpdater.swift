@@ -78,8 +78,8 @@ package final class PlacementUpdater: Sendable {
             if hasChanged, cluster.lifecycle.hasJoined, let previous = before.view {
                 replicator.invalidationLog.repeatInvalidations(forArrivalsIn: view, after: previous)
             }
-            if let previous = before.view, Self.hasCrashedMember(view, since: previous) {
-                coherence.recordCrash()
+            if let previous = before.view {
+                recordDeaths(in: view, since: previous)
             }
             let routing = Routing(placement: placement, me: cluster.me, view: view)
             publish(routing, after: hasChanged ? .placement : .memberList)
@@ -88,9 +88,13 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    private static func hasCrashedMember(_ view: MembershipView, since previous: MembershipView) -> Bool {
-        view.members.contains { member in
-            member.status == .dead && member.cause != .silent && previous.member(member.record.id)?.status.isPresent == true
+    private func recordDeaths(in view: MembershipView, since previous: MembershipView) {
+        for member in view.members where member.status == .dead && previous.member(member.record.id)?.status.isPresent == true {
+            if member.cause == .silent {
+                cluster.health.recordSilentDeath()
+            } else {
+                coherence.recordCrash()
+            }
         }
     }
 
