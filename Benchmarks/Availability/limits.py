@@ -6,6 +6,10 @@ from dataclasses import dataclass
 LONGEST_READ_SECONDS = 0.5
 # A second is degraded if a call that began in it failed or took longer than this.
 SLOW_CALL_SECONDS = 0.25
+# A sick reader may delay one change of a session by this much.
+READER_DELAY_SECONDS = 0.5
+# A change that takes longer than this has waited for a reader.
+UNDELAYED_CHANGE_SECONDS = 0.1
 
 
 @dataclass(frozen=True)

@@ -102,6 +102,7 @@ SCENARIOS = {
     "all-overloaded": Scenario("as pool-busy on all 4; measured after the overload", side_effects.all_overloaded, PLANNED),
     "hot-key": Scenario("1,000 callers per instance read one key of a blocked owner", side_effects.hot_key, LASTING),
     "flapping": Scenario("1 of 4 alternates between blocked and healthy", side_effects.flapping, LASTING),
+    "paused-reader": Scenario("1 of 4 is paused while keys in its near cache are changed", side_effects.paused_reader, LASTING),
     "return-paused": Scenario("keys are invalidated while 1 of 4 is briefly paused", side_effects.return_after_pause, LASTING),
     "return-blocked": Scenario("keys are invalidated while 1 of 4 has given up its keys", side_effects.return_after_handoff, LASTING),
     "throughput-blocked": Scenario("closed-loop reads with the fault of pool-blocked", partial(throughput, sickness=block_pool)),

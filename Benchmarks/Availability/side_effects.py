@@ -6,7 +6,7 @@ import faults
 import items
 from cluster import Cluster
 from instance import Instance, ScenarioError
-from limits import LONGEST_READ_SECONDS
+from limits import LONGEST_READ_SECONDS, READER_DELAY_SECONDS, UNDELAYED_CHANGE_SECONDS
 from ownership import OwnershipWatch
 
 SIZE = 4
@@ -113,6 +113,27 @@ def flapping(cluster: Cluster) -> None:
     cluster.report.note(f"ownership moves per cycle {moves}")
     cluster.report.expect(sum(moves) > 0, "the sick instance never gave up its keys")
     cluster.report.expect_at_most("late_ownership_moves", sum(moves[-settled_cycles:]), 0)
+
+
+def paused_reader(cluster: Cluster) -> None:
+    """The victim has keys in its near cache, but owns none of them. The ordinary changes come second, when it is known to be slow."""
+    changes_per_key = 3
+    reader, writer, *_ = cluster.boot(SIZE)
+    cluster.exclude(reader)
+    keys = [int(key) for key in reader.ask("warm").split()] * changes_per_key
+    reader.pause()
+    leased = [float(seconds) for seconds in writer.ask("change", "leased", *keys).split()]
+    ordinary = [float(seconds) for seconds in writer.ask("change", "ordinary", *keys).split()]
+    reader.resume()
+    cluster.wait(seconds=5)
+
+    delayed = sum(seconds > UNDELAYED_CHANGE_SECONDS for seconds in leased)
+    cluster.report.note(f"{delayed} of {len(leased)} leased changes delayed, the longest took {max(leased):.2f} s")
+    cluster.report.note(f"the longest of {len(ordinary)} ordinary changes took {max(ordinary):.3f} s")
+    cluster.report.expect(delayed > 0, "no change waited, so the reader had no read lease")
+    cluster.report.expect_at_most("delayed_leased_changes", delayed, 1)
+    cluster.report.expect_at_most("longest_leased_change", max(leased), READER_DELAY_SECONDS)
+    cluster.report.expect_at_most("longest_ordinary_change", max(ordinary), UNDELAYED_CHANGE_SECONDS)
 
 
 def return_after_pause(cluster: Cluster) -> None:

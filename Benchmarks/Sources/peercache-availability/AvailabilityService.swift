@@ -56,7 +56,7 @@ enum AvailabilityService {
     private static func run(_ peer: CachePeer) async throws {
         let workload = Workload(peer: peer)
         let load = OpenLoop(workload: workload)
-        let commands = Commands(peer: peer, workload: workload, items: Items(peer: peer), load: load)
+        let commands = Commands(peer: peer, workload: workload, items: Items(peer: peer), nearValues: NearValues(peer: peer), load: load)
 
         signal(SIGTERM, SIG_IGN)
         let termination = DispatchSource.makeSignalSource(signal: SIGTERM, queue: .global())

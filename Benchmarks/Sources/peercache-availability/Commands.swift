@@ -12,6 +12,7 @@ import PeerCache
 /// | `hog SECONDS SLICE_MILLISECONDS` | Starts a ``PoolHog`` |
 /// | `watch` | Starts an ``OwnershipWatch`` |
 /// | `owned`, `read CALLERS KEY...`, `invalidate KEY...` | Finds one of the ``Items`` that this peer owns; reads some; invalidates some |
+/// | `warm`, `change KIND KEY...` | Reads ``NearValues`` and lists their keys; writes some and lists the durations |
 /// | `throughput SECONDS CALLERS` | The reads per second and the longest read of a ``ClosedLoop`` |
 struct Commands: Sendable {
     private static let done = "done"
@@ -19,6 +20,7 @@ struct Commands: Sendable {
     let peer: CachePeer
     let workload: Workload
     let items: Items
+    let nearValues: NearValues
     let load: OpenLoop
 
     private struct Command {
@@ -96,6 +98,15 @@ struct Commands: Sendable {
             try await items.read(Array(numbers.dropFirst()), callersPerKey: numbers[0])
         case "invalidate":
             await items.invalidate(numbers)
+        case "warm":
+            let keys = try await nearValues.warm()
+            return keys.map { "\($0)" }.joined(separator: " ")
+        case "change" where !command.arguments.isEmpty:
+            guard let kind = NearValues.Kind(rawValue: command.arguments[0]) else {
+                throw ServiceError(description: "The kind of value must be leased or ordinary.")
+            }
+            let durations = try await nearValues.change(numbers, of: kind)
+            return durations.map { "\($0)" }.joined(separator: " ")
         case "throughput" where numbers.count == 2:
             let loop = ClosedLoop(rows: workload.rows, duration: .seconds(numbers[0]))
             let result = try await loop.measure(callers: numbers[1])
