@@ -47,9 +47,11 @@ class Scenario:
         replicated_until = self._history.now()
         async with self._workload.running():
             await asyncio.sleep(1)
+            await self._workload.warm_logins()
             fault = Fault(kind, kind not in GRACEFUL, replicated_until, start=self._history.now(), owners=owners)
             self._history.faults.append(fault)
-            fault.detail = await FAULTS[kind](self._cluster, self._random)
+            # The logouts come in the fault's first moment, while the victim still has its read leases.
+            fault.detail, _ = await asyncio.gather(FAULTS[kind](self._cluster, self._random), self._workload.replace_logins())
             await self._cluster.settle()
             fault.end = self._history.now()
             print(f"[{fault.start:.3f}, {fault.end:.3f}] {kind}: {fault.detail}", flush=True)

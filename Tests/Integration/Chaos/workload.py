@@ -73,6 +73,14 @@ class Workload:
                 await generator
         await asyncio.gather(*calls)
 
+    async def warm_logins(self) -> None:
+        """Puts the logins into every near cache. The first read fetches a login, and the second asks for a read lease."""
+        for _ in range(3):
+            await asyncio.gather(*(self._load_everywhere(key) for key in self._logins))
+
+    async def replace_logins(self) -> None:
+        await asyncio.gather(*(self._replace_login(self._any_member(), index) for index in range(LOGINS)))
+
     async def audit(self, number: int) -> None:
         """Reads every session at two members, and every counter and row at all members."""
         await self._repeat_orphaned_invalidations()
@@ -106,7 +114,7 @@ class Workload:
             self._log_out_and_in: 4,
             self._read_login: 45,
             self._save_login: 3,
-            self._replace_login: 2,
+            self._replace_any_login: 2,
             self._increment: 20,
             self._read_counter: 5,
             self._read_row: 30,
@@ -159,9 +167,11 @@ class Workload:
         await member.call("set", key, value, command=f"save {self._session_ids[key]} {value}")
         await self._load_everywhere(key)
 
-    async def _replace_login(self, member: Member) -> None:
+    async def _replace_any_login(self, member: Member) -> None:
+        await self._replace_login(member, self._random.randrange(LOGINS))
+
+    async def _replace_login(self, member: Member, index: int) -> None:
         """Logs out on two members at once, because the second logout must also wait for the readers that the first has invalidated."""
-        index = self._random.randrange(LOGINS)
         old = self._logins[index]
         command = self._random.choice([f"log-out {self._session_ids[old]}", f"log-out-everywhere {old}"])
         await asyncio.gather(self._log_out(member, old, command), self._log_out(self._any_member(), old, command))
