@@ -143,9 +143,11 @@ final class InvalidationSender: Sendable {
 
     // MARK: Acknowledgements
 
+    var mayHaveUnacknowledged: Bool { hasUnacknowledged.load(ordering: .acquiring) }
+
     /// Returns each reader's latest invalidation within a scope, unless the reader has acknowledged it.
     func unacknowledged(_ scope: ReaderLedger.Scope) -> [Unacknowledged] {
-        guard hasUnacknowledged.load(ordering: .acquiring) else { return [] }
+        guard mayHaveUnacknowledged else { return [] }
         return state.withLock { state in
             state.readers.compactMap { peer, reader in
                 reader.ledger.unacknowledged(scope).map { Unacknowledged(reader: peer, notice: $0) }

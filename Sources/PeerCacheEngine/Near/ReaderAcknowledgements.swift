@@ -18,8 +18,7 @@ final class ReaderAcknowledgements: Sendable {
 
     /// Asks the readers to acknowledge the invalidations that have been sent so far. Returns `nil` if there is nothing to wait for.
     /// - Parameter caller: The peer that has requested the change. It drops its own entries when it receives the response.
-    func request(_ scope: ReaderLedger.Scope, waiting wait: ReaderWait?, except caller: PeerID? = nil) -> PendingReaders? {
-        guard let wait else { return nil }
+    func request(_ scope: ReaderLedger.Scope, waiting wait: ReaderWait, except caller: PeerID? = nil) -> PendingReaders? {
         let invalidations = unacknowledged(scope).filter { $0.reader != caller }
         return request(invalidations, waiting: wait)
     }

@@ -21,7 +21,9 @@ extension KeyOwner {
 
     /// Asks the readers to acknowledge the invalidations of the writes that have been stored. Returns `nil` if none is outstanding.
     func askReaders(_ scope: ReaderLedger.Scope, except caller: PeerID? = nil) -> PendingReaders? {
-        nearCache.coherence.acknowledgements.request(scope, waiting: cache.readerWait, except: caller)
+        // Most writes end here, without retaining objects that other threads use too. Measured with the `owned` benchmark.
+        guard let wait = cache.readerWait, invalidations.mayHaveUnacknowledged else { return nil }
+        return nearCache.coherence.acknowledgements.request(scope, waiting: wait, except: caller)
     }
 
     /// Redirects an unconfirmed write to the key's new replicas, and returns whether to send it again. It keeps its stamp, and earlier

@@ -14,6 +14,7 @@ package final class KeyOwner: Sendable {
     let entries: CacheEntries
     let statistics: CacheStatistics
     let nearCache: NearEntries
+    let invalidations: InvalidationSender
     let replicaWriter: ReplicaWriter
     let primaryResolver: PrimaryBackupResolver
     let keyLoader: KeyLoader
@@ -33,6 +34,7 @@ package final class KeyOwner: Sendable {
         entries = local.entries
         statistics = local.statistics
         nearCache = local.nearCache
+        invalidations = services.coherence.sender
         replicaWriter = loader.replicaWriter
         primaryResolver = loader.primaryResolver
         keyLoader = loader.keyLoader
