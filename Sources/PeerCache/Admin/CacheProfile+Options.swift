@@ -45,7 +45,7 @@ extension CacheOptions {
         add("copies", \.copies)
         add("readFrom", \.readFrom)
         add("ackedBy", \.ackedBy)
-        add("nearFor", \.nearFor) { $0.map(CacheProfile.text(of:)) }
+        add("nearFor", \.nearFor) { usesReadLeases ? "never stale, under a read lease" : $0.map(CacheProfile.text(of:)) }
         add("nearSampling", \.nearSampling)
         add("memoryMax", \.memoryMax) { $0.map { "\($0.bytes) bytes" } }
         add("loadTimeout", \.loadTimeout, text: CacheProfile.text(of:))
