@@ -10,6 +10,8 @@ package final class CacheEntries: Sendable {
 
     /// This is `nil` unless the cache has source versions.
     let knownVersions: KnownVersions?
+    /// Keeps concurrent writers from contending for the classification's reference count. Measured with the `owned` benchmark.
+    private let hasNotedWrite = Atomic(false)
 
     init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore) {
         self.cluster = cluster
@@ -155,9 +157,9 @@ package final class CacheEntries: Sendable {
     }
 
     private func noteIfWritten(_ content: ContentView) {
-        if case .value(_, _, .explicit, _) = content {
-            cache.classification.noteWrite()
-        }
+        guard case .value(_, _, .explicit, _) = content, !hasNotedWrite.load(ordering: .relaxed) else { return }
+        cache.classification.noteWrite()
+        hasNotedWrite.store(true, ordering: .relaxed)
     }
 
     private func applyToStore(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
