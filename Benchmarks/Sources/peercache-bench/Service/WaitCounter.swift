@@ -3,7 +3,8 @@ import Synchronization
 
 /// Counts how many operations suspend their task. This works alike for every cache, because none can wait for the network otherwise.
 ///
-/// `Task.immediate` runs an operation on the caller's thread, and returns when the operation ends or first suspends.
+/// `Task.immediate` runs an operation on the caller's thread, and returns when the operation ends or first suspends. Before macOS 26,
+/// nothing is counted.
 final class WaitCounter: Sendable {
     private final class Completion: Sendable {
         let thread = Mutex<pthread_t?>(nil)
@@ -19,6 +20,7 @@ final class WaitCounter: Sendable {
 
     private func start<Result: Sendable>(_ operation: @escaping @Sendable () async throws -> Result) -> Task<Result, any Error> {
         let completion = Completion()
+        guard #available(macOS 26.0, *) else { return Task { try await operation() } }
         let task = Task.immediate {
             defer { completion.thread.withLock { $0 = pthread_self() } }
             return try await operation()
