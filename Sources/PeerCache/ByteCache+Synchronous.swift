@@ -1,6 +1,6 @@
 package import PeerCacheEngine
 
-/// Synchronous operations on keys that this peer owns. They are meant for code on an event loop, where starting a task would cost more than
+/// Synchronous operations on keys that this peer stores. They are meant for code on an event loop, where starting a task would cost more than
 /// the operation itself. Only primary-backup caches support them. Synchronous writes also require that this peer is the key's only replica
 /// and that the cache has no tier (backing store), near cache or dependents.
 extension ByteCache {
@@ -30,7 +30,12 @@ extension ByteCache {
             isCached = true
         case .absent:
             isCached = false
-        case .found(false), .needsLoad, .takingOver, .refused:
+        case .refused:
+            let replicaReader = untyped.primaryBackup.replicaReader
+            guard let found = replicaReader.read(key, freshness: .allWrites, sizes: .small, untyped.cluster.routing) else { return nil }
+            found.bytes.withUnsafeReadableBytes(body)
+            isCached = true
+        case .found(false), .needsLoad, .takingOver:
             return nil
         }
         untyped.statistics.recordRead(key, isCached ? .own : .absent)
@@ -120,7 +125,7 @@ extension ByteCache {
     private func synchronousCache(writing key: [UInt8]) -> UntypedCache? {
         guard let untyped = synchronousCache(key) else { return nil }
         guard untyped.owner.backingStore == nil, !untyped.inputs.dependencyNode.hasDependents else { return nil }
-        guard untyped.descriptor.readerWait == nil else { return nil }
+        guard untyped.nearCache.readerWait == nil else { return nil }
         return untyped.otherVersions.node.hasOtherVersions ? nil : untyped
     }
 

@@ -239,6 +239,12 @@ package struct ByteCache: Sendable {
         }
     }
 
+    /// Waits until no peer reads an older value than the key's owner has. Call this after a ``change(_:_:)`` that has kept the value.
+    package func waitForReaders(of key: [UInt8]) async throws {
+        let untyped = cache
+        try await PeerCacheError.converting { try await untyped.primaryBackup.waitForReaders(of: untyped.descriptor.key(key)) }
+    }
+
     package func remove(_ key: [UInt8]) async throws {
         try await measured(.remove) { untyped in
             _ = try await Deadline.limit(to: untyped.preconditions.prepare(key)) {

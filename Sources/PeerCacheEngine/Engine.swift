@@ -85,7 +85,14 @@ package final class Engine: Sendable {
             invalidationLog: invalidationLog,
             configuration: replica
         )
-        nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
+        let replication = ReplicationTracker(cluster: cluster, replicator: replicator)
+        nearRenewals = NearRenewalServer(
+            cluster: cluster,
+            caches: caches,
+            coherence: coherence,
+            replicator: replicator,
+            replication: replication
+        )
         nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
         nearValidator = NearValidator(
             cluster: cluster,
@@ -95,7 +102,6 @@ package final class Engine: Sendable {
             bytesMax: memory.nearValidationBytes
         )
 
-        let replication = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
             cluster: cluster,
             lease: lease,
@@ -195,6 +201,7 @@ package final class Engine: Sendable {
             cache.hitChecker.compareSamples()
             cache.auditor?.tick()
             cache.nearCache.decodedSize.tick()
+            cache.nearCache.subscribers.tick()
             cache.sourceLoader.tick()
         }
     }

@@ -38,6 +38,8 @@ struct NearShard {
     struct Watermark {
         var stamp = Stamp.zero
         var invalidationCount: UInt32 = 0
+        /// The latest checkpoint that preceded an invalidation.
+        var checkpoint = Checkpoint.zero
     }
 
     private let base: UnsafeMutableRawPointer
@@ -118,8 +120,9 @@ struct NearShard {
         state.pointee.watermarks[range & (state.pointee.watermarks.count - 1)]
     }
 
-    func raiseWatermark(range: Int, to stamp: Stamp) {
+    func raiseWatermark(range: Int, to stamp: Stamp, after checkpoint: Checkpoint) {
         let index = range & (state.pointee.watermarks.count - 1)
+        state.pointee.watermarks[index].checkpoint = max(state.pointee.watermarks[index].checkpoint, checkpoint)
         state.pointee.watermarks[index].invalidationCount &+= 1
         state.pointee.watermarks[index].stamp = max(state.pointee.watermarks[index].stamp, stamp)
     }

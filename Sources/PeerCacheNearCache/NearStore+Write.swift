@@ -202,13 +202,15 @@ extension NearStore {
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
     ///
     /// Many keys share each of the 4,096 watermarks, so later inserts of other keys may be rejected too. Their existing entries are kept.
+    /// - Parameter isReplicated: Whether this peer's own store already has the change, so that its copies can stay in use.
     /// - Returns: Whether an entry was dropped.
     @discardableResult
-    package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
+    package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp, isReplicated: Bool = false) -> Bool
+    {
         var unlinked = NearRetired()
         let shard = shard(of: hash)
         shard.lock.lock()
-        shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
+        shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp, after: isReplicated ? .zero : checkpoints.latest)
         if let position = shard.position(hash: hash, cache: cache, key: key), shard.record(position).stamp < stamp {
             remove(position, from: shard, unlinked: &unlinked)
         }
@@ -224,7 +226,7 @@ extension NearStore {
         var unlinked = NearRetired()
         let shard = shard(of: hash)
         shard.lock.lock()
-        shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
+        shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp, after: checkpoints.latest)
         while let position = shard.table.find(hash: hash, below: stamp) {
             remove(position, from: shard, unlinked: &unlinked)
         }

@@ -59,6 +59,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// the stale entry before it could become valid again.
     private let slotEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
+    let checkpoints = NearCheckpoints()
     package let readers = NearReaders()
     /// The unlinked entries that a reader may still see, each with the ``NearReaders`` epoch in which it was unlinked.
     let retired = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
@@ -272,6 +273,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// The next sweep suspends the entries.
     package func markPossiblyStale(_ slots: [Slot]) {
         for slot in slots {
+            checkpoints.recordDoubt(about: slot)
             slotEpochs[slot.index].wrappingAdd(1, ordering: .releasing)
         }
         requestSweep()
@@ -280,6 +282,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Like `markPossiblyStale(_:)` for all entries of a cache, in O(1).
     package func markPossiblyStale(cache: UInt16) {
         if Int(cache) < Self.cachesMax {
+            checkpoints.recordDoubtAboutAllSlots()
             cacheEpochs[Int(cache)].wrappingAdd(1, ordering: .releasing)
             requestSweep()
         }

@@ -163,6 +163,12 @@ void   peercache__near_renewal__init
   static const Peercache__NearRenewal init_value = PEERCACHE__NEAR_RENEWAL__INIT;
   *message = init_value;
 }
+void   peercache__replica_interest__init
+                     (Peercache__ReplicaInterest         *message)
+{
+  static const Peercache__ReplicaInterest init_value = PEERCACHE__REPLICA_INTEREST__INIT;
+  *message = init_value;
+}
 void   peercache__near_validation__init
                      (Peercache__NearValidation         *message)
 {
@@ -3147,7 +3153,7 @@ const ProtobufCMessageDescriptor peercache__tag_removals__descriptor =
   (ProtobufCMessageInit) peercache__tag_removals__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors[4] =
+static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors[8] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3187,6 +3193,54 @@ static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors
   },
   {
     NULL, /* CODE_SIZE */
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Peercache__NearRenewal, n_interests),
+    offsetof(Peercache__NearRenewal, interests),
+    &peercache__replica_interest__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearRenewal, placement),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearRenewal, checkpoint),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearRenewal, sent_at_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
     130,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
@@ -3201,19 +3255,99 @@ static const ProtobufCFieldDescriptor peercache__near_renewal__field_descriptors
 static const ProtobufCIntRange peercache__near_renewal__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 130, 3 },
-  { 0, 4 }
+  { 130, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor peercache__near_renewal__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearRenewal),
-  4,
+  8,
   peercache__near_renewal__field_descriptors,
   NULL, /* CODE_SIZE */
   2,  peercache__near_renewal__number_ranges,
   (ProtobufCMessageInit) peercache__near_renewal__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor peercache__replica_interest__field_descriptors[5] =
+{
+  {
+    NULL, /* CODE_SIZE */
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__ReplicaInterest, cache),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED32,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__ReplicaInterest, fingerprint),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__ReplicaInterest, copies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__ReplicaInterest, near_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__ReplicaInterest, needs_read_lease),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const ProtobufCIntRange peercache__replica_interest__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor peercache__replica_interest__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  NULL,NULL,NULL,NULL, /* CODE_SIZE */
+  sizeof(Peercache__ReplicaInterest),
+  5,
+  peercache__replica_interest__field_descriptors,
+  NULL, /* CODE_SIZE */
+  1,  peercache__replica_interest__number_ranges,
+  (ProtobufCMessageInit) peercache__replica_interest__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor peercache__near_validation__field_descriptors[4] =
@@ -3340,7 +3474,7 @@ const ProtobufCMessageDescriptor peercache__near_reads__descriptor =
   (ProtobufCMessageInit) peercache__near_reads__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descriptors[6] =
+static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descriptors[7] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3404,6 +3538,18 @@ static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descri
   },
   {
     NULL, /* CODE_SIZE */
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Peercache__NearConfirmation, n_checkpoints),
+    offsetof(Peercache__NearConfirmation, checkpoints),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
     130,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
@@ -3418,22 +3564,22 @@ static const ProtobufCFieldDescriptor peercache__near_confirmation__field_descri
 static const ProtobufCIntRange peercache__near_confirmation__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 130, 5 },
-  { 0, 6 }
+  { 130, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor peercache__near_confirmation__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearConfirmation),
-  6,
+  7,
   peercache__near_confirmation__field_descriptors,
   NULL, /* CODE_SIZE */
   2,  peercache__near_confirmation__number_ranges,
   (ProtobufCMessageInit) peercache__near_confirmation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__near_removals__field_descriptors[5] =
+static const ProtobufCFieldDescriptor peercache__near_removals__field_descriptors[6] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3495,18 +3641,30 @@ static const ProtobufCFieldDescriptor peercache__near_removals__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__NearRemovals, unlisted_through),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__near_removals__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor peercache__near_removals__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__NearRemovals),
-  5,
+  6,
   peercache__near_removals__field_descriptors,
   NULL, /* CODE_SIZE */
   1,  peercache__near_removals__number_ranges,

@@ -17,7 +17,7 @@ struct OwnerLocks {
         // up in the transfer queue. All missing slots then arrive together, so the caller need not retry once per slot.
         let routing = cluster.routing
         let admittedCount = keys.count { cache.owner.replicator.admitRequest(for: $0.hash, routing) }
-        guard admittedCount == keys.count else { return [] }
+        guard admittedCount == keys.count, await pauseReplicaReads(for: lock) else { return [] }
 
         var values: [VersionedValue] = []
         var bytes = 0
@@ -38,6 +38,15 @@ struct OwnerLocks {
             values.append(versioned)
         }
         return values
+    }
+
+    /// Stops the replicas from reading their own copies, and returns whether they have. Their clients could otherwise see only a part of a
+    /// transaction. After an unlocked read, which `WATCH` makes, they could see a value that is older than the watched one.
+    private func pauseReplicaReads(for lock: KeyLock?) async -> Bool {
+        guard lock?.isReadOnly != true else { return true }
+        let lockEnd = (lock?.deadline ?? ClusterClock.monotonicNow) + KeyLock.gracePeriod
+        guard let readers = cache.nearCache.subscribers.pause(until: lockEnd) else { return true }
+        return await readers.wait() != .interrupted
     }
 
     /// Returns why no key could be locked, or `nil` if this peer serves them all.

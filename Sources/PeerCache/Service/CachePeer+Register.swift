@@ -55,6 +55,7 @@ extension CachePeer {
             definition.baseSecret = baseSecret
             definition.index = index
             definition.replacedReaderWait = replaced?.descriptor.readerWait
+            definition.replacedSubscribers = replaced?.nearCache.subscribers
             definition.failure = conflict ?? failure
             if definition.failure == nil {
                 definition.loader = loader

@@ -19,6 +19,8 @@ package struct CacheDefinition {
     package var hasLaggingSource = false
     /// The ``CacheDescriptor/readerWait`` of the registration that this one replaces.
     package var replacedReaderWait: ReaderWait?
+    /// The subscribers of the registration that this one replaces.
+    package var replacedSubscribers: ReplicaSubscribers?
 
     package init(name: String, options: any CacheSettings, types: CacheTypes, secret: HashSecret, metrics: CacheMetrics) {
         self.name = name

@@ -207,6 +207,19 @@ package final class CacheDescriptor: Sendable {
     /// Whether near-cache entries can outlive `nearFor`. In a strict cache they cannot, because the owner does not see every write.
     package var renewsNearEntries: Bool { usesNear && !isStrict }
 
+    /// Whether the cache has replicas that could read their own copies.
+    package var hasReadableCopies: Bool { copies > 1 && !isStrict }
+
+    /// Returns whether this peer, as an owner, sends a replica all writes and waits for it as long as that replica expects.
+    func accepts(_ interest: ReplicaInterest) -> Bool {
+        guard failure == nil, hasReadableCopies, interest.copies == Int(UInt32(clamping: copies)) else { return false }
+        guard acceptsFingerprint(types: interest.fingerprint), renewsNearEntries || interest.nearFor == .zero else { return false }
+        if case .whileAnswering = readerWait {
+            return !interest.needsReadLease
+        }
+        return interest.needsReadLease
+    }
+
     /// For how long after its request a near-cache entry may be used without being extended. A response grants no read lease.
     var initialNearLifetime: TimeSpan { usesReadLeases ? .zero : nearFor }
 }

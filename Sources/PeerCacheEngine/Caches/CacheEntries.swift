@@ -1,5 +1,12 @@
 /// Reads and writes one cache's entries in the local store. It is the lowest layer of the engine, and does not check who owns a key.
 package final class CacheEntries: Sendable {
+    /// The values that a read copies.
+    package enum Sizes {
+        case all
+        /// A value that would be sent in chunks counts as missing.
+        case small
+    }
+
     /// How often to try to copy a large value that keeps being replaced by a larger one.
     private static let copyAttemptsMax = 3
 
@@ -59,7 +66,7 @@ package final class CacheEntries: Sendable {
 
     /// Returns a copy of the value in the local store.
     /// - Parameter orExpired: Whether to also return an expired value that is still in its stale window. Its remaining TTL is zero.
-    package func storedValue(_ key: HashedKey, orExpired: Bool = false) -> FoundValue? {
+    package func storedValue(_ key: HashedKey, orExpired: Bool = false, sizes: Sizes = .all) -> FoundValue? {
         var found: FoundValue?
         var largeByteCount = 0
         _ = key.withView { key in
@@ -75,7 +82,7 @@ package final class CacheEntries: Sendable {
                 }
             }
         }
-        if largeByteCount > 0 {
+        if largeByteCount > 0, sizes == .all {
             return storedLargeValue(key, byteCount: largeByteCount, orExpired: orExpired)
         }
         return found

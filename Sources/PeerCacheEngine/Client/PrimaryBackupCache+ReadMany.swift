@@ -1,4 +1,4 @@
-/// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners. A member that can
+/// Batch reads. Keys that this peer stores are read locally, and the rest are requested from their owners. A member that can
 /// load leaves the misses unresolved, so that they are all read individually at the same time.
 extension PrimaryBackupCache {
     /// The state of one call of `readMany`.
@@ -71,6 +71,9 @@ extension PrimaryBackupCache {
                 ownedIndices.append(index)
                 continue
             }
+            if readFromReplica(index, into: &read, routing) {
+                continue
+            }
             let requestIndex = requestIndices[owner] ?? read.requests.count
             if requestIndex == read.requests.count {
                 // Reserve twice the average share, because keys are not spread evenly.
@@ -82,6 +85,21 @@ extension PrimaryBackupCache {
             read.requests[requestIndex].indices.append(index)
         }
         return ownedIndices
+    }
+
+    /// Reads this peer's own copy of a key, and returns whether it could.
+    private func readFromReplica(_ index: Int, into read: inout BatchRead, _ routing: Routing) -> Bool {
+        guard replicator.isInSync(Slot(hash: read.keys.hashes[index])) else { return false }
+        let key = read.keys.key(index)
+        // Large values are read individually, so that they are not held while waiting for other peers.
+        guard let found = replicaReader.read(key, freshness: read.intent.freshness, sizes: .small, routing) else { return false }
+        statistics.counters.add(.ownHits)
+        if let tokens = read.tokens {
+            read.results[index] = .cacheable(BatchValue(found, key, tokens[index]))
+        } else {
+            read.results[index] = .bytes(found.bytes)
+        }
+        return true
     }
 
     /// Reads keys that this peer owns from the local store.

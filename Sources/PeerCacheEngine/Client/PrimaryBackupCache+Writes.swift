@@ -131,7 +131,9 @@ extension PrimaryBackupCache {
 
     /// Waits like a write until no reader has an older value than the owner, but changes nothing.
     package func waitForReaders(of key: HashedKey) async throws {
-        guard cache.readerWait != nil else { return }
+        // Only the owner knows whether a replica's Redis port reads its own copies.
+        let mayHavePortReaders = cache.isUntyped && cache.hasReadableCopies && !cluster.routing.isOwned(key.hash)
+        guard nearCache.readerWait != nil || mayHavePortReaders else { return }
         // No entry is older than this stamp, so the owner treats the removal as superseded.
         _ = try await write(.tombstone(), to: key, olderThan: Stamp.zero.successor)
     }

@@ -16,6 +16,7 @@ package final class PrimaryBackupCache: Consistency {
     let keyLoader: KeyLoader
     let fallbackLoader: FallbackLoader
     let keyOwner: KeyOwner
+    package let replicaReader: ReplicaReader
 
     init(services: PeerServices, local: LocalLayer, loader: LoaderLayer, owner: OwnerLayer) {
         cluster = local.cluster
@@ -33,12 +34,16 @@ package final class PrimaryBackupCache: Consistency {
         keyLoader = loader.keyLoader
         fallbackLoader = loader.fallbackLoader
         keyOwner = owner.owner
+        replicaReader = ReplicaReader(services: services, local: local)
     }
 
     var router: KeyRouter { KeyRouter(cluster: cluster) }
 
-    /// Reads a key at its owner. If the owner is sick, this falls back on the other replicas.
+    /// Reads a key from this peer's own copy, or at its owner. If the owner is sick, this falls back on the other replicas.
     package func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome? {
+        if let found = replicaReader.read(key, freshness: intent.freshness, cluster.routing), found.stamp >= intent.known {
+            return .found(found)
+        }
         let canLoad = intent.canLoad(in: cache)
         var refusal: Refusal?
         return try await router.run(.read(loads: canLoad), key.hash, hasFallback: acceptsFallbackReads(intent)) {

@@ -7,6 +7,7 @@ package final class BulkRemover: Sendable {
     private let store: ByteStore
     private let near: NearStore
     private let coherence: NearCoherence
+    private let nearCache: NearEntries
     private let pendingRemovals: PendingRemovals
     private let tagForwarder: TagRemovalForwarder
     let backingStore: (any BackingStore)?
@@ -17,7 +18,7 @@ package final class BulkRemover: Sendable {
     /// A cache that is registered later has missed the earlier removals of its own group too.
     private let wasRegisteredBeforeJoin: Bool
 
-    init(cache: CacheDescriptor, services: PeerServices, backingStore: (any BackingStore)?) {
+    init(cache: CacheDescriptor, services: PeerServices, nearCache: NearEntries, backingStore: (any BackingStore)?) {
         self.cache = cache
         cluster = services.cluster
         lease = services.replicator.lease
@@ -27,6 +28,7 @@ package final class BulkRemover: Sendable {
         coherence = services.coherence
         pendingRemovals = services.pendingRemovals
         tagForwarder = services.tagForwarder
+        self.nearCache = nearCache
         self.backingStore = backingStore
         wasRegisteredBeforeJoin = !services.cluster.lifecycle.hasJoined
     }
@@ -51,7 +53,7 @@ package final class BulkRemover: Sendable {
             store.raiseClearWatermark(index, to: stamp)
         }
         near.raiseClearWatermark(cache.index.value, to: stamp)
-        if cache.renewsNearEntries {
+        if cache.renewsNearEntries || cache.hasReadableCopies {
             coherence.bulkInvalidations.withLock { $0.recordClear(of: cache.nameBytes, through: stamp.clock) }
         }
     }
@@ -66,7 +68,7 @@ package final class BulkRemover: Sendable {
         for index in caches.indices(sharingNameWith: cache) {
             store.removeTags(records, in: index)
         }
-        if cache.renewsNearEntries {
+        if cache.renewsNearEntries || cache.hasReadableCopies {
             coherence.bulkInvalidations.withLock { $0.recordRemovals(records, in: cache.nameBytes) }
         }
     }
@@ -74,8 +76,8 @@ package final class BulkRemover: Sendable {
     /// Invalidates the near caches that a removal's caller does not contact. Call this after the removal has been applied here.
     func invalidateReaders(except recipients: [UInt32]) -> PendingReaders? {
         // A caller of 0.6.0 names no recipients when it clears a cache.
-        guard !recipients.isEmpty else { return nil }
-        return coherence.acknowledgements.invalidateReaders(of: cache, except: recipients)
+        guard !recipients.isEmpty, let wait = nearCache.readerWait else { return nil }
+        return coherence.acknowledgements.invalidateReaders(of: cache, waiting: wait, except: recipients)
     }
 
     /// Empties the cache on all members of this peer's cluster, and returns the stamp of the removal.

@@ -19,6 +19,7 @@ final class PrimaryBackupResolver: MissResolver {
     private let cache: CacheDescriptor
     private let store: ByteStore
     private let replicator: Replicator
+    private let replication: ReplicationTracker
     private let backingStore: (any BackingStore)?
     private let loads: SingleFlight
     private let entries: CacheEntries
@@ -39,6 +40,7 @@ final class PrimaryBackupResolver: MissResolver {
         cache = local.descriptor
         store = services.store
         replicator = services.replicator
+        replication = services.writes.replication
         backingStore = definition.backingStore
         self.loads = loads
         entries = local.entries
@@ -94,7 +96,7 @@ final class PrimaryBackupResolver: MissResolver {
         if let result {
             // If the result was not stored, near caches may still have an older value that this peer has dropped or evicted.
             if key.withView(entries.storedInfo) == nil {
-                nearCache.invalidateNearEntries(of: key, below: lease.stamp)
+                nearCache.invalidateNearEntries(of: key, below: lease.stamp, includesReplicas: false)
             }
             return result
         }
@@ -140,15 +142,29 @@ final class PrimaryBackupResolver: MissResolver {
             statistics.counters.add(.fillsForgotten)
             return false
         }
-        // Near caches may still have an older value, even if this peer has evicted its own copy.
-        nearCache.invalidateNearEntries(of: key, below: nearCache.nearInvalidationStamp(key.hash, lease.stamp))
-        // No call waits for the copies of a loaded value. They leave at once if a replica could otherwise serve an older one.
-        let timing: WriteTiming = replacesValue || content.isRemoval || content.large != nil ? .immediate : .deferrable
-        replicaWriter.send(content, of: key, stamp: lease.stamp, to: replicaWriter.otherReplicas(key.hash), timing: timing)
+        replicate(content, to: key, stamp: lease.stamp, replacesValue: replacesValue)
         if writesBehind {
             backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp)
         }
         return true
+    }
+
+    /// Invalidates the near caches and sends a stored result to the replicas. No call waits for either.
+    private func replicate(_ content: Content, to key: HashedKey, stamp: Stamp, replacesValue: Bool) {
+        let others = replicaWriter.otherReplicas(key.hash)
+        let outdated = nearCache.nearInvalidationStamp(key.hash, stamp)
+        // A replica that reads its own copies must learn when the new value has arrived.
+        if replacesValue, !nearCache.subscribers.isEmpty {
+            let bufferIndex = replication.beginWrite()
+            nearCache.invalidateNearEntries(of: key, below: outdated)
+            replicaWriter.sendTracked(content, of: key, stamp: stamp, to: others, bufferIndex: bufferIndex)
+            return
+        }
+        // Near caches may still have an older value, even if this peer has evicted its own copy.
+        nearCache.invalidateNearEntries(of: key, below: outdated, includesReplicas: false)
+        // The copies leave at once if a replica could otherwise serve an older value.
+        let timing: WriteTiming = replacesValue || content.isRemoval || content.large != nil ? .immediate : .deferrable
+        replicaWriter.send(content, of: key, stamp: stamp, to: others, timing: timing)
     }
 
     /// Stores content, but skips a value with an outdated source version. No replica receives that value, so no watermark is raised.

@@ -33,6 +33,9 @@ final class InvalidationSender: Sendable {
         var hasMissedInvalidation = false
         /// When the reader last failed to acknowledge in time.
         var wasLateAt = MonotonicTime.distantPast
+        /// When this peer last confirmed a renewal of the reader.
+        var renewedAt = MonotonicTime.distantPast
+        var renewalDelay = RenewalDelay()
     }
 
     private struct State {
@@ -59,17 +62,20 @@ final class InvalidationSender: Sendable {
 
     /// Records that a peer is about to receive a value or a confirmation.
     /// - Parameters:
-    ///   - leaseEnd: The end of the read lease that the response grants.
+    ///   - leaseEnd: For a confirmation, the end of the read lease that it grants. Otherwise, `nil`.
     ///   - position: The current position of the ``BulkInvalidationLog``. It is evaluated only for a new reader.
     func register(
         _ peer: PeerID,
         at now: MonotonicTime,
-        leaseEnd: MonotonicTime = .distantPast,
+        leaseEnd: MonotonicTime?,
         position: @autoclosure () -> UInt64
     ) -> Registration {
         state.withLock { state in
             var reader = state.readers[peer] ?? makeReader(&state, position: position())
-            reader.ledger.confirm(at: now, leaseEnd: leaseEnd)
+            reader.ledger.confirm(at: now, leaseEnd: leaseEnd ?? .distantPast)
+            if leaseEnd != nil {
+                reader.renewedAt = max(reader.renewedAt, now)
+            }
             state.readers[peer] = reader
             return Registration(bit: reader.bit, number: reader.ledger.number, firstPosition: reader.firstPosition)
         }
@@ -79,6 +85,19 @@ final class InvalidationSender: Sendable {
         state.addedCount &+= 1
         let bitIndex = state.addedCount % UInt64(UInt64.bitWidth)
         return Reader(bit: 1 << bitIndex, firstPosition: position, ledger: ReaderLedger(number: cluster.clock.reading().rawValue))
+    }
+
+    /// Returns how much later than usual a reader's request for a read lease has arrived.
+    func measureDelay(of renewal: NearRenewal, from peer: PeerID, at now: MonotonicTime) -> TimeSpan {
+        let delay = state.withLock { state in
+            state.readers.change(peer) { $0.renewalDelay.measure(sentAt: renewal.sentAtMilliseconds, now: now) }
+        }
+        return delay ?? .zero
+    }
+
+    /// Returns whether a peer is a reader. A reader that has been forgotten detects a gap if it returns.
+    func isReader(_ peer: PeerID) -> Bool {
+        state.withLock { $0.readers.contains(peer) }
     }
 
     /// Returns the readers that have received a value or a confirmation since the given time.
@@ -99,10 +118,11 @@ final class InvalidationSender: Sendable {
         }
     }
 
-    func send(_ subject: WireInvalidation.Subject, to peer: PeerID) {
+    /// - Parameter lifetime: If this is given, no change waits for a reader whose last renewal is longer ago than this.
+    func send(_ subject: WireInvalidation.Subject, to peer: PeerID, awaitedWithin lifetime: TimeSpan? = nil) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = cluster.directory.connection(to: peer)?.post { _, frames in
-            if let number = record(subject, for: peer) {
+            if let number = record(subject, for: peer, awaitedWithin: lifetime) {
                 frames.append(WireInvalidation(subject, number: number))
             }
         }
@@ -111,14 +131,19 @@ final class InvalidationSender: Sendable {
             return
         }
         // The reader detects the gap in the next message.
-        _ = record(subject, for: peer)
+        _ = record(subject, for: peer, awaitedWithin: lifetime)
         setHasMissedInvalidation(true, of: peer)
     }
 
     /// Returns the invalidation's number, or `nil` if the peer is not a reader.
-    private func record(_ subject: WireInvalidation.Subject, for peer: PeerID) -> UInt64? {
+    private func record(_ subject: WireInvalidation.Subject, for peer: PeerID, awaitedWithin lifetime: TimeSpan?) -> UInt64? {
         state.withLock { state in
             state.readers.change(peer) { reader in
+                // Such a reader needs a new confirmation first, which carries this number.
+                if let lifetime, ClusterClock.monotonicNow >= reader.renewedAt + lifetime {
+                    reader.ledger.skip()
+                    return reader.ledger.number
+                }
                 hasUnacknowledged.store(true, ordering: .releasing)
                 return reader.ledger.record(subject)
             }

@@ -10,6 +10,9 @@ package final class NearCoherence: Sendable {
     private static let shardCount = 16
     /// Renewals extend an entry for at most this long after it was requested, so that the owner can eventually stop tracking the reader.
     static let renewableFor = TimeSpan.seconds(3_600)
+    /// The same for an entry that a replica has made from its own copy. It is short, because all changes in that replica's slots wait for
+    /// it meanwhile.
+    static let copyRenewableFor = TimeSpan.seconds(10)
     /// If repairs affect more shared keys of a shard than this, the readers drop all entries from this peer instead of those keys.
     private static let repairedKeysPerShardMax = 64
 
@@ -32,6 +35,8 @@ package final class NearCoherence: Sendable {
     let acknowledgements: ReaderAcknowledgements
     /// The slots of this peer that were repaired, and whose readers have not been sent invalidations yet.
     private let repairedSlots = Lock(SlotSet())
+    /// The sharer mask of the readers that have ever subscribed as replicas. The directory does not list their keys.
+    private let replicaReaders = Atomic<UInt64>(0)
     let bulkInvalidations: Lock<BulkInvalidationLog>
     /// For each owner, the sequence numbers that this peer has received as a reader.
     private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
@@ -67,9 +72,15 @@ package final class NearCoherence: Sendable {
         return reader.number
     }
 
-    private func register(_ peer: PeerID, at now: MonotonicTime, leaseEnd: MonotonicTime = .distantPast) -> InvalidationSender.Registration
-    {
+    private func register(_ peer: PeerID, at now: MonotonicTime, leaseEnd: MonotonicTime? = nil) -> InvalidationSender.Registration {
         sender.register(peer, at: now, leaseEnd: leaseEnd, position: bulkInvalidations.withLock { $0.position })
+    }
+
+    /// Registers a peer that is about to read its own copies, and returns its bit in the sharer masks.
+    func registerReplica(_ peer: PeerID) -> UInt64 {
+        let bit = register(peer, at: ClusterClock.monotonicNow).bit
+        replicaReaders.bitwiseOr(bit, ordering: .releasing)
+        return bit
     }
 
     /// Protects a key that is being read from being displaced in the sharer directory. Its readers do not register again.
@@ -79,12 +90,15 @@ package final class NearCoherence: Sendable {
     }
 
     /// Sends invalidations to a key's readers. Call this when the key's value is replaced, or when a dropped value is loaded again.
-    func changed(_ hash: UInt64, _ stamp: Stamp) {
+    /// - Returns: The sharer mask of those readers.
+    @discardableResult
+    func changed(_ hash: UInt64, _ stamp: Stamp) -> UInt64 {
         shard(hash).directory.withLock { directory in
             let sharers = directory.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseNow)
             if sharers != 0 {
                 sender.send(.key(hash: hash, below: stamp), toSharers: sharers)
             }
+            return sharers
         }
     }
 
@@ -103,6 +117,7 @@ package final class NearCoherence: Sendable {
         if slots.isEmpty {
             return
         }
+        sender.send(.slots(slots), toSharers: replicaReaders.load(ordering: .acquiring))
         for shard in shards {
             shard.directory.withLock { directory in
                 let entries = directory.removeEntries(in: slots, now: now)
@@ -168,7 +183,7 @@ package final class NearCoherence: Sendable {
         var confirmation = bulkInvalidations.withLock { log in
             // A position beyond the end comes from an earlier process with this peer's ID.
             let validPosition = position > log.position ? 0 : position
-            return log.confirmation(after: max(validPosition, reader.firstPosition), number: reader.number)
+            return log.confirmation(after: validPosition, firstPosition: reader.firstPosition, number: reader.number)
         }
         confirmation.readLease = readLease
         return confirmation

@@ -5,8 +5,12 @@ package final class NearEntries: Sendable {
     private let store: ByteStore
     package let near: NearStore
     package let coherence: NearCoherence
-    private let nearRenewer: NearRenewer
+    package let subscribers: ReplicaSubscribers
+    let nearRenewer: NearRenewer
     private let validator: NearValidator
+
+    /// Whether this peer has wanted to read its own copies of a cache that has no near cache.
+    private let readsReplica = Atomic(false)
 
     package let decodedSize = DecodedSize()
     let sampler: NearSampler
@@ -17,6 +21,7 @@ package final class NearEntries: Sendable {
         store: ByteStore,
         near: NearStore,
         coherence: NearCoherence,
+        subscribers: ReplicaSubscribers,
         nearRenewer: NearRenewer,
         validator: NearValidator
     ) {
@@ -25,16 +30,28 @@ package final class NearEntries: Sendable {
         self.store = store
         self.near = near
         self.coherence = coherence
+        self.subscribers = subscribers
         self.nearRenewer = nearRenewer
         self.validator = validator
         sampler = NearSampler(clock: cluster.clock, interval: cache.usesNear ? cache.options.nearSampling : 0)
     }
 
-    func invalidateNearEntries(of key: HashedKey, below stamp: Stamp) {
+    /// How a change waits for its readers, or `nil` if it has none. A replica needs a read lease if the cache has no near cache.
+    package var readerWait: ReaderWait? {
+        cache.readerWait ?? (subscribers.isEmpty ? nil : .untilLeaseEnds)
+    }
+
+    /// - Parameter includesReplicas: Whether the replicas must stop reading their copies until the change has reached them.
+    func invalidateNearEntries(of key: HashedKey, below stamp: Stamp, includesReplicas: Bool = true) {
+        var notified: UInt64 = 0
         // Other peers can have entries from an earlier registration, even if this one has no near cache.
-        guard cache.usesNear || cache.readerWait != nil else { return }
-        dropNear(key, below: stamp)
-        coherence.changed(key.hash, stamp)
+        if cache.usesNear || cache.readerWait != nil {
+            dropNear(key, below: stamp)
+            notified = coherence.changed(key.hash, stamp)
+        }
+        if includesReplicas, !subscribers.isEmpty {
+            subscribers.changed(key.hash, stamp, except: notified)
+        }
     }
 
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
@@ -63,10 +80,12 @@ package final class NearEntries: Sendable {
     /// If the value is not cacheable, as during a takeover, the entry is suspended until its owner has validated it.
     package func keepNear(_ object: AnyObject, of found: FoundValue, for key: HashedKey, bytes: Int, token: NearStore.Token, isWrite: Bool)
     {
-        let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
-        let longestLifetime = max(cache.nearFor, renewableFor)
+        let renewableFor = found.isFromReplica ? NearCoherence.copyRenewableFor : NearCoherence.renewableFor
+        let longestLifetime = cache.renewsNearEntries ? max(cache.nearFor, renewableFor) : cache.nearFor
         let lifetime = min(found.ttl?.timeSpan ?? .max, longestLifetime)
-        let expires = found.isCacheable ? token.takenAt + min(cache.initialNearLifetime, lifetime) : NearStore.suspendedExpiry
+        // A replica's copy is only as current as the last confirmation, so the first hit has to extend the entry.
+        let initialLifetime = found.isFromReplica ? .zero : min(cache.initialNearLifetime, lifetime)
+        let expires = found.isCacheable ? token.takenAt + initialLifetime : NearStore.suspendedExpiry
         let insertion = key.withView { key in
             near.insert(
                 object,
@@ -89,14 +108,25 @@ package final class NearEntries: Sendable {
 
     /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. A `nil` stamp drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
-        if cache.usesNear {
+        if hasLocalReads {
             key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
         }
     }
 
-    package func dropNear(_ key: KeyView, below stamp: Stamp) {
-        guard cache.usesNear else { return }
-        _ = near.invalidate(hash: key.hash, cache: cache.index.value, key: key.bytes, upTo: stamp)
+    /// - Parameter isReplicated: Whether this peer's own store already has the change.
+    package func dropNear(_ key: KeyView, below stamp: Stamp, isReplicated: Bool = false) {
+        guard hasLocalReads else { return }
+        _ = near.invalidate(hash: key.hash, cache: cache.index.value, key: key.bytes, upTo: stamp, isReplicated: isReplicated)
+    }
+
+    /// Whether reads can be answered by this peer although another one owns the key.
+    private var hasLocalReads: Bool { cache.usesNear || readsReplica.load(ordering: .acquiring) }
+
+    /// Call this before asking for a permit to read this peer's own copies.
+    func noteReplicaRead() {
+        if !hasLocalReads {
+            readsReplica.store(true, ordering: .releasing)
+        }
     }
 
     /// Returns the stamp for invalidating near-cache entries after a write. Entries with a lower stamp are dropped. This is normally the

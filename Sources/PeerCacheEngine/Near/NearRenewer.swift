@@ -57,6 +57,36 @@ package final class NearRenewer: Sendable {
         return isExtended
     }
 
+    /// Returns the checkpoint of a valid permit to read this peer's own copies, or `nil` if there is none.
+    func checkpoint(for interest: ReplicaInterest, from owner: PeerID, _ routing: Routing) -> Checkpoint? {
+        let permit = leases.withLock { $0[owner]?.permits.permit(for: interest) }
+        guard let permit, permit.placement == routing.digest, readLeaseNow < permit.expires else { return nil }
+        return permit.checkpoint
+    }
+
+    func requestPermit(for interest: ReplicaInterest, from owner: PeerID) {
+        let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
+        leases.withLock { leases in
+            leases.change(owner, default: NearLease()) { lease in
+                lease.addCredit(now: now)
+                lease.wantPermit(for: interest)
+            }
+        }
+        renewIfDue(at: owner, now: now)
+    }
+
+    /// Reports a read of this peer's own copy with the next renewal.
+    func recordReplicaRead(of key: HashedKey, stamp: Stamp, _ interest: ReplicaInterest, owner: PeerID) {
+        let now = ClusterClock.coarseNow
+        key.withView { key in
+            leases.withLock { leases in
+                leases.change(owner, default: NearLease()) { lease in
+                    lease.recordCopyRead(of: key.bytes, hash: key.hash, interest, clock: stamp.clock, now: now)
+                }
+            }
+        }
+    }
+
     /// The monotonic time, plus any suspension of the host that ``resume(afterSuspensionsOf:)`` has not handled yet. The monotonic clock
     /// stands still during a suspension, but an owner's clock does not.
     var readLeaseNow: MonotonicTime { ClusterClock.continuousNow - handledSuspensions.load(ordering: .acquiring) }
@@ -74,10 +104,24 @@ package final class NearRenewer: Sendable {
 
     private func renewIfDue(at owner: PeerID, now: MonotonicTime) {
         let interval = renewalInterval()
-        let renewal = leases.withLock { $0[owner]?.beginRenewal(now: now, interval: interval) }
+        let placement = cluster.routing.digest
+        let renewal = leases.withLock { beginRenewal(in: &$0, at: owner, now: now, interval: interval, placement: placement) }
         if let renewal {
             send(renewal, to: owner, timing: .immediate)
         }
+    }
+
+    private func beginRenewal(
+        in leases: inout SortedMap<PeerID, NearLease>,
+        at owner: PeerID,
+        now: MonotonicTime,
+        interval: TimeSpan,
+        placement: UInt64
+    ) -> NearRenewal? {
+        let renewal = leases.change(owner) { lease in
+            lease.beginRenewal(now: now, interval: interval, placement: placement, checkpoint: coherence.near.makeCheckpoint)
+        }
+        return renewal.flatMap(\.self)
     }
 
     /// Sends the renewals that are due. Called every 100 ms.
@@ -92,8 +136,8 @@ package final class NearRenewer: Sendable {
                 leases[owner] = nil
             }
             return routing.placement.members.compactMap { member -> (owner: PeerID, renewal: NearRenewal)? in
-                guard let renewal = leases[member.id]?.beginRenewal(now: now, interval: interval) else { return nil }
-                return (member.id, renewal)
+                let renewal = beginRenewal(in: &leases, at: member.id, now: now, interval: interval, placement: routing.digest)
+                return renewal.map { (member.id, $0) }
             }
         }
         // A short `nearFor` leaves no time to spare, and neither does a read lease.
@@ -163,9 +207,10 @@ package final class NearRenewer: Sendable {
         }
         for removals in confirmation.removals {
             guard let cache = removals.cache.withUnsafeBytes({ caches[$0] }) else { continue }
-            let latestClock = removals.tags.reduce(removals.clearedThrough) { max($0, $1.clock) }
+            let latestClock = removals.tags.reduce(max(removals.clearedThrough, removals.unlistedThrough)) { max($0, $1.clock) }
             guard cluster.clock.accepts(Stamp(clock: latestClock, origin: 0)) else { return .failed }
             coherence.near.raiseClearWatermark(cache.index.value, to: Stamp(clock: removals.clearedThrough, origin: 0))
+            coherence.near.distrustTaggedCopies(in: cache.index.value, through: removals.unlistedThrough)
             if !removals.tags.isEmpty {
                 removeTags(removals.tags, in: cache)
             }
@@ -173,7 +218,7 @@ package final class NearRenewer: Sendable {
                 coherence.near.markPossiblyStale(cache: cache.index.value)
             }
         }
-        return .confirmed(position: confirmation.position, readLease: confirmation.readLease)
+        return .confirmed(position: confirmation.position, readLease: confirmation.readLease, checkpoints: confirmation.checkpoints)
     }
 
     /// Applies the tag removals that this peer has missed. They also affect the values that it owns, so its own readers must learn of them.

@@ -1,9 +1,9 @@
 /// Collects the results of waiting for the readers that one change has invalidated. The ``ReaderAcknowledgements`` create it.
 ///
 /// The wait cannot be cancelled, because a cancelled `invalidate` must take effect too. It ends when a reader is slow, or with its lease.
-final class PendingReaders: Sendable {
+package final class PendingReaders: Sendable {
     /// The cases are ordered from best to worst, and the worst result of any reader counts.
-    enum Outcome: Comparable, Sendable {
+    package enum Outcome: Comparable, Sendable {
         /// No reader can use an old value any more.
         case complete
         /// A sick reader may use an old value until its `nearFor` has passed.
@@ -46,7 +46,7 @@ final class PendingReaders: Sendable {
         }
     }
 
-    func wait() async -> Outcome {
+    package func wait() async -> Outcome {
         await withUnsafeContinuation { continuation in
             whenFinished { continuation.resume(returning: $0) }
         }

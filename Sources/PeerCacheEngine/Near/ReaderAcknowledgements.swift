@@ -26,8 +26,7 @@ final class ReaderAcknowledgements: Sendable {
     /// Invalidates all entries of the readers that the caller of a bulk removal does not contact, and asks them to acknowledge that. Such a
     /// reader has only just joined, or has been declared dead.
     /// - Parameter recipients: The origin tags of the caller and of the members that it contacts.
-    func invalidateReaders(of cache: CacheDescriptor, except recipients: [UInt32]) -> PendingReaders? {
-        guard let wait = cache.readerWait else { return nil }
+    func invalidateReaders(of cache: CacheDescriptor, waiting wait: ReaderWait, except recipients: [UInt32]) -> PendingReaders? {
         let lifetime = max(cache.nearFor, NearLease.readLeaseMax)
         let contacted = Set(recipients)
         let others = sender.readers(confirmedAfter: ClusterClock.coarseNow - lifetime).filter { peer in

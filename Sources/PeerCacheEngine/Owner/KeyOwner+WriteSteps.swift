@@ -1,16 +1,18 @@
 /// The steps that all ways to write share (`KeyOwner+Writes.swift`). They hold the safety rules of a write, and none of them suspends.
 extension KeyOwner {
     /// Stores a write. If the result's step is `replicate`, the caller must send the write and then end its tracking.
-    /// - Parameter ackedBy: How many peers must confirm the write. The ``ReplicationTracker`` verifies its delivery to the others.
-    func begin(_ write: Write, to key: HashedKey, ackedBy: Int) -> Stored {
+    func begin(_ write: Write, to key: HashedKey) -> Stored {
         let leaseGeneration = replicator.lease.generation
         // Begin tracking before the stamp is created. Otherwise, the tracker could report that stamp as replicated too early.
-        let bufferIndex = ackedBy < cache.copies ? writes.replication.beginWrite() : nil
+        let bufferIndex = cache.copies > 1 ? writes.replication.beginWrite() : nil
         var stored = store(write, to: key)
         stored.leaseGeneration = leaseGeneration
         stored.bufferIndex = bufferIndex
         if stored.status != .ok {
             endTracking(&stored)
+        } else if let bufferIndex, stored.confirmationCount < stored.others.count {
+            // The tracker verifies the delivery to the replicas that need not confirm the write.
+            writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
         }
         // The readers are asked now, so that they respond while the write is being replicated.
         if !write.isBatched, stored.status == .ok || stored.status == .superseded {
@@ -22,7 +24,7 @@ extension KeyOwner {
     /// Asks the readers to acknowledge the invalidations of the writes that have been stored. Returns `nil` if none is outstanding.
     func askReaders(_ scope: ReaderLedger.Scope, except caller: PeerID? = nil) -> PendingReaders? {
         // Most writes end here, without retaining objects that other threads use too. Measured with the `owned` benchmark.
-        guard let wait = cache.readerWait, invalidations.mayHaveUnacknowledged else { return nil }
+        guard invalidations.mayHaveUnacknowledged, let wait = nearCache.readerWait else { return nil }
         return nearCache.coherence.acknowledgements.request(scope, waiting: wait, except: caller)
     }
 
@@ -46,17 +48,16 @@ extension KeyOwner {
     /// Ends the wait for the replicas, and decides whether the owner may acknowledge the write.
     func finish(_ write: Write, to key: HashedKey, _ stored: inout Stored, isConfirmed: Bool) -> WriteOutcome {
         defer { endTracking(&stored) }
+        let isConfirmedByAll = isConfirmed && stored.confirmationCount >= stored.others.count
+        if !isConfirmedByAll, let bufferIndex = stored.bufferIndex {
+            writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
+        }
         guard isConfirmed || !stored.requiresConfirmation else { return .tooFewReplicas }
 
         // A write that some replicas have not confirmed could still be lost, because the peers that have stored it may be on the minority
         // side of an undetected partition.
-        if !isConfirmed || stored.confirmationCount < stored.others.count {
-            if let bufferIndex = stored.bufferIndex {
-                writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
-            }
-            if write.isCallerLocal {
-                writes.journal.record(key, of: cache, stored.stamp, isRemoval: write.content.isRemoval, at: cluster.me)
-            }
+        if !isConfirmedByAll, write.isCallerLocal {
+            writes.journal.record(key, of: cache, stored.stamp, isRemoval: write.content.isRemoval, at: cluster.me)
         }
         stored.isReplicated = isConfirmed && !stored.others.isEmpty
         return holdsLease(unchangedSince: stored.leaseGeneration) ? .acknowledged : .leaseLapsed
@@ -188,10 +189,13 @@ extension KeyOwner {
             nearCache.invalidateNearEntries(of: key, below: stamp)
         case .superseded:
             // The write that has superseded this one may not have sent its invalidations yet. If its value has been evicted, readers
-            // must drop that one too.
+            // and replicas must drop that one too.
             let known = entries.knownStamp(key)
             let isStored = key.withView(entries.storedInfo) != nil
             nearCache.invalidateNearEntries(of: key, below: isStored ? known : known.successor)
+            if !isStored, known > .zero {
+                replicaWriter.dropCopies(of: key, below: known.successor, at: others)
+            }
         case .refuse, .tooLate, .conflict:
             break
         }

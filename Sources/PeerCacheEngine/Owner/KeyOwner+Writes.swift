@@ -7,7 +7,7 @@ extension KeyOwner {
     /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.
     /// If the cache has a tier or a near cache, the caller must then wait for those before it acknowledges the write.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
-        var stored = begin(write, to: key, ackedBy: 1)
+        var stored = begin(write, to: key)
         if !stored.others.isEmpty, let bufferIndex = stored.bufferIndex.take() {
             replicaWriter.sendTracked(write.content, of: key, stamp: stored.stamp, to: stored.others, bufferIndex: bufferIndex)
         } else {
@@ -29,7 +29,7 @@ extension KeyOwner {
     ) async throws -> Stored {
         let updateLock = write.versionedValue?.updateLock
         var stored = await updateQueue.write(key.bytes, updateLock: updateLock, until: deadline?.time ?? .distantFuture) {
-            begin(write, to: key, ackedBy: cache.ackedBy)
+            begin(write, to: key)
         }
         if stored.status == .ok {
             if stored.confirmationCount == 0 {
@@ -132,7 +132,7 @@ extension KeyOwner {
     /// - Parameter completion: Called exactly once, on any thread. It receives `nil` if fewer than `ackedBy` peers have acknowledged the
     ///   write, or if the lease lapsed meanwhile.
     func writeSmall(_ write: Write, to key: HashedKey, completion: @escaping @Sendable (Stored?) -> Void) {
-        let stored = begin(write, to: key, ackedBy: cache.ackedBy)
+        let stored = begin(write, to: key)
         guard stored.status == .ok else {
             complete(stored, of: key) { completion($0) }
             return

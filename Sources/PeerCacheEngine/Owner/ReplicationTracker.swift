@@ -14,7 +14,20 @@ package final class ReplicationTracker: Sendable {
     /// The clock reading up to which all of this peer's writes have been replicated.
     var replicatedThrough: ClockReading { progress.withLock { $0.replicatedThrough } }
 
-    /// Starts tracking a write that may be journaled. Call this before creating the write's stamp, and pass the result to `endWrite`.
+    /// How far all writes so far have been replicated.
+    var currentProgress: ReplicaSubscription.Progress {
+        progress.withLock { progress in
+            if progress.isComplete(hasUnfinishedWrites: { unfinished.contains(in: $0) }) {
+                return .complete
+            }
+            return .partial(replicatedThrough: progress.replicatedThrough, now: cluster.clock.nextReading(above: .zero))
+        }
+    }
+
+    /// For each replica, the slots whose writes may still be in flight.
+    var unverifiedSlots: [PeerID: SlotSet] { progress.withLock { $0.unverifiedSlots } }
+
+    /// Starts tracking a write. Call this before creating the write's stamp, and pass the result to `endWrite`.
     package func beginWrite() -> Int {
         unfinished.begin()
     }

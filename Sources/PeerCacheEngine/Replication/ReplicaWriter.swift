@@ -46,6 +46,13 @@ package final class ReplicaWriter: Sendable {
         }
     }
 
+    /// Makes replicas drop an entry that this owner no longer has, as if they had evicted it. They would otherwise go on reading it.
+    func dropCopies(of key: HashedKey, below stamp: Stamp, at replicas: [PeerID]) {
+        // An absence that has already expired removes the older entry, and leaves nothing that a repair could send back.
+        let absence = Content.absence(ttl: .zero, tags: .empty)
+        sendTracked(absence, of: key, stamp: stamp, to: replicas, bufferIndex: writes.replication.beginWrite())
+    }
+
     /// Like ``send(_:of:stamp:to:timing:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
     func sendTracked(_ content: Content, of key: HashedKey, stamp: Stamp, to others: [PeerID], bufferIndex: Int) {
         if content.large != nil {
@@ -68,6 +75,7 @@ package final class ReplicaWriter: Sendable {
                         }
                     }
                 }
+                writes.replication.willSend(bufferIndex, key.hash, to: others)
                 writes.replication.endWrite(bufferIndex)
             }
             if task != nil {

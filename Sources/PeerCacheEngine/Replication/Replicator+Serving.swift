@@ -3,12 +3,12 @@ extension Replicator {
     /// How long a report request may wait for a placement that this peer is about to adopt.
     private static let placementWaitMax = TimeSpan.milliseconds(100)
 
-    func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
+    func serve(_ message: IncomingMessage, _ callers: RemoteCallers, _ replication: ReplicationTracker) {
         let reply = message.reply
         do throws(WireError) {
             switch message.request {
             case .slotReport(let placement):
-                try serveReport(message, placement: placement, callers: callers)
+                try serveReport(message, placement: placement, callers: callers, replication: replication)
             case .compare:
                 try serveComparison(message, callers: callers)
             case .pull(let isTakeover, let withExpired, let since, let placement, let sizes):
@@ -32,7 +32,12 @@ extension Replicator {
 
     /// Sends a slot report, but only if both peers have the same placement. The requester can then be sure that this peer has stopped
     /// accepting writes for the slots that it no longer owns.
-    private func serveReport(_ message: IncomingMessage, placement: UInt64, callers: RemoteCallers) throws(WireError) {
+    private func serveReport(
+        _ message: IncomingMessage,
+        placement: UInt64,
+        callers: RemoteCallers,
+        replication: ReplicationTracker
+    ) throws(WireError) {
         let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body)
         let requester = message.reply.connection.peer
         let deadline = message.deadline
@@ -42,7 +47,9 @@ extension Replicator {
             if isMissed {
                 handle(.missed(slots, reportedBy: requester))
             }
-            guard var report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
+            let unverified = replication.unverifiedSlots
+            let response = respond(to: slots, of: requester, placement: placement, unverified: unverified, until: deadline)
+            guard var report = response else { return nil }
             report.laggingReaders = coherence.acknowledgements.laggingReaders()
             return slotExchange.encode(report)
         }

@@ -39,6 +39,8 @@ package final class Replicator: Sendable {
     let takeoverCounts = SlotBytes(0)
     /// One flag per slot, which is 1 if the ``ReplicaMachine`` holds the slot. The store may hold other slots for strict caches.
     private let replicaFlags = SlotBytes(0)
+    /// One flag per slot, which is 1 if this peer is a replica that is in sync with the current owner.
+    private let syncFlags = SlotBytes(0)
     /// A copy of ``ReplicaMachine/unfencedSlots`` for event loops, which must not wait for the machine's lock.
     private let unfencedSlots = Lock(SlotSet())
     /// The same for ``ReplicaMachine/provisionalSlots``.
@@ -89,6 +91,16 @@ package final class Replicator: Sendable {
     /// Returns the slot's availability without locking. This ignores the ownership lease, so requests use ``isServing(_:)`` instead.
     package func availability(of slot: Slot) -> SlotAvailability {
         SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable
+    }
+
+    /// Whether this peer is a replica of the slot, and has verified that it is in sync with the current owner. Takes no lock.
+    func isInSync(_ slot: Slot) -> Bool {
+        syncFlags[slot] != 0 && availability(of: slot) == .replica
+    }
+
+    /// Whether this peer has finished taking over all of these slots. Takes no lock.
+    func servesAll(_ slots: SlotSet) -> Bool {
+        slots.slots.allSatisfy { availability(of: $0) == .owner }
     }
 
     /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
@@ -196,14 +208,20 @@ package final class Replicator: Sendable {
     /// - Parameter deadline: The time at which the requester gives up.
     /// - Returns: `nil` if the placements differ or the deadline has passed. If a busy peer answered expired requests, it would have no
     ///   time left for current ones.
-    package func respond(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: MonotonicTime) -> SlotReport? {
+    package func respond(
+        to slots: SlotSet,
+        of requester: PeerID,
+        placement: UInt64,
+        unverified: [PeerID: SlotSet] = [:],
+        until deadline: MonotonicTime
+    ) -> SlotReport? {
         var calls: [ReplicaMachine.Effect] = []
         let report = state.withLock { state -> SlotReport? in
             guard state.machine.digest == placement, ClusterClock.monotonicNow < deadline else { return nil }
             markMisses(&state)
             lease.reportChanges { calls += step($0, &state) }
             var effects: [ReplicaMachine.Effect] = []
-            let response = state.machine.answer(to: slots, of: requester, isEmpty: store.isEmpty, into: &effects)
+            let response = state.machine.answer(to: slots, of: requester, unverified: unverified, isEmpty: store.isEmpty, into: &effects)
             apply(effects, state)
             armTimer(&state)
             return response
@@ -265,6 +283,7 @@ package final class Replicator: Sendable {
             for slot in Slot.all {
                 store.release(slot)
                 replicaFlags[slot] = 0
+                syncFlags[slot] = 0
                 availabilities[slot] = SlotAvailability.owner.rawValue
             }
         }
@@ -352,6 +371,8 @@ package final class Replicator: Sendable {
                     lostSlots.append(slot)
                 }
                 availabilities[slot] = availability.rawValue
+            case .publishSync(let slot, let isInSync):
+                syncFlags[slot] = isInSync ? 1 : 0
             case .repeatInvalidations(let separation, let isYounger):
                 invalidationLog.repeatInvalidations(since: separation, isYounger: isYounger)
             case .call, .synchronize:
@@ -390,7 +411,7 @@ package final class Replicator: Sendable {
                 }
             case .synchronize(let other):
                 cluster.synchronize(with: other)
-            case .store, .publish, .repeatInvalidations:
+            case .store, .publish, .publishSync, .repeatInvalidations:
                 break
             }
         }

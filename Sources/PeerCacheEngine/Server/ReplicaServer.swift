@@ -63,10 +63,13 @@ final class ReplicaServer: Sendable {
             }
         }
         let outdated = nearCache.nearInvalidationStamp(request.hash, stamp)
-        nearCache.dropNear(request.view, below: outdated)
+        nearCache.dropNear(request.view, below: outdated, isReplicated: true)
         // This peer may own the key. An owner can receive a newer entry from a repair or from the previous owner.
-        if result == .stored || result == .discarded, cache.usesNear {
-            coherence.changed(request.hash, outdated)
+        if result == .stored || result == .discarded {
+            let notified = cache.usesNear ? coherence.changed(request.hash, outdated) : 0
+            if cluster.routing.isOwned(request.hash), !nearCache.subscribers.isEmpty {
+                nearCache.subscribers.changed(request.hash, outdated, except: notified)
+            }
         }
         request.reply.send(.applied(ResponseStatus(result)))
     }

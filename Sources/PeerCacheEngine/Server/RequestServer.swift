@@ -89,7 +89,7 @@ final class RequestServer: MessageHandler {
         case .removeTags(let scope):
             removals.removeTags(message, scope)
         case .slotReport, .pull, .compare:
-            replicator.serve(message, callers)
+            replicator.serve(message, callers, replication)
         case .readClock:
             // Measuring the pool wakes a thread, and only a probe uses the result.
             let poolDelay = message.isProbe ? cluster.health.process.probePool() : .zero

@@ -28,6 +28,26 @@ package struct BulkInvalidationLog: Sendable {
         var tags: [TagRemoval] = []
         /// The position of the latest tag removal that has been discarded.
         var discardedThrough: UInt64 = 0
+        /// The highest clock reading of any tag removal.
+        var latestTagClock = ClockReading.zero
+
+        /// - Parameters:
+        ///   - applied: The position up to which the reader has applied the events.
+        ///   - start: The position after which tag removals are listed. It is at least `applied`.
+        func removals(after applied: UInt64, listingTagsAfter start: UInt64) -> NearConfirmation.Removals {
+            var removals = NearConfirmation.Removals(cache: name)
+            if clear.position > applied {
+                removals.clearedThrough = clear.clock
+            }
+            let newestFirst = tags.reversed()
+            let new = newestFirst.prefix { $0.position > applied }
+            removals.tags = new.prefix { $0.position > start }.map(\.record)
+            removals.isIncomplete = discardedThrough > start
+            if removals.tags.count < new.count || discardedThrough > applied {
+                removals.unlistedThrough = latestTagClock
+            }
+            return removals
+        }
     }
 
     /// The position of the latest event.
@@ -72,6 +92,7 @@ package struct BulkInvalidationLog: Sendable {
             position += 1
             tagCount += 1
             caches[index].tags.append(TagRemoval(position: position, record: record))
+            caches[index].latestTagClock = max(caches[index].latestTagClock, record.clock)
         }
     }
 
@@ -81,22 +102,23 @@ package struct BulkInvalidationLog: Sendable {
         tagCount = 0
     }
 
-    /// Returns a confirmation that lists all events after `start`.
-    /// - Parameter number: The number of the last invalidation that was sent to the reader.
-    package func confirmation(after start: UInt64, number: UInt64) -> NearConfirmation {
+    /// Returns a confirmation that reports all events after `applied`.
+    /// - Parameters:
+    ///   - firstPosition: The position at which the reader received its first value. Earlier events concern only its stored copies.
+    ///   - number: The number of the last invalidation that was sent to the reader.
+    package func confirmation(after applied: UInt64, firstPosition: UInt64 = 0, number: UInt64) -> NearConfirmation {
         var confirmation = NearConfirmation(number: number, position: position)
-        guard start < position else { return confirmation }
+        guard applied < position else { return confirmation }
+        let start = max(applied, firstPosition)
         if latestLoss > start {
             let lostSlots = Slot.all.filter { lossPositions[$0.index] > start }
             confirmation.lostSlots = SlotSet(lostSlots)
         }
         for cache in caches {
-            let newestFirst = cache.tags.reversed()
-            let tags = newestFirst.prefix { $0.position > start }.map(\.record)
-            let clearedThrough = cache.clear.position > start ? cache.clear.clock : .zero
-            let isIncomplete = cache.discardedThrough > start
-            guard clearedThrough > .zero || !tags.isEmpty || isIncomplete else { continue }
-            confirmation.removals.append(.init(cache: cache.name, clearedThrough: clearedThrough, tags: tags, isIncomplete: isIncomplete))
+            let removals = cache.removals(after: applied, listingTagsAfter: start)
+            if removals != NearConfirmation.Removals(cache: cache.name) {
+                confirmation.removals.append(removals)
+            }
         }
         return confirmation
     }

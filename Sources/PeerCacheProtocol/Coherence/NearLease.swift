@@ -28,6 +28,8 @@ package struct NearLease: Sendable {
     package private(set) var confirmedAt: MonotonicTime?
     /// The time at which the read lease ends.
     package private(set) var readLeaseEnd = MonotonicTime.distantPast
+    /// The permits to read this peer's own copies of the owner's values.
+    package private(set) var permits = ReplicaPermits()
     /// The time until which renewals ask for a read lease.
     private var readLeaseWantedUntil = MonotonicTime.zero
     /// The position in the owner's ``BulkInvalidationLog`` up to which this reader has applied the events.
@@ -44,6 +46,8 @@ package struct NearLease: Sendable {
     private var reads: [NearRenewal.Reads] = []
     private var readCount = 0
     private var keyBytes = 0
+    /// The key hashes of the copies among them. Used only for lookups.
+    private var copyHashes: Set<UInt64> = []
 
     package init() {}
 
@@ -57,8 +61,7 @@ package struct NearLease: Sendable {
     /// Records a read for the next renewal. If that renewal is full, the read is not reported. A hot key is read again soon anyway.
     /// - Parameter clock: The clock reading in the stamp of the near-cache entry.
     package mutating func recordRead(of key: UnsafeRawBufferPointer, in cache: [UInt8], clock: ClockReading, now: MonotonicTime) {
-        let extended = max(activeUntil, now) + Self.creditPerRead
-        activeUntil = min(extended, now + Self.creditMax)
+        addCredit(now: now)
         guard !isFull else { return }
 
         let index = reads.firstIndex { $0.cache == cache } ?? reads.count
@@ -71,6 +74,36 @@ package struct NearLease: Sendable {
         keyBytes += key.count
     }
 
+    /// Records a read of this peer's own copy. Each key is reported once per renewal, because a hot one would otherwise fill it.
+    package mutating func recordCopyRead(
+        of key: UnsafeRawBufferPointer,
+        hash: UInt64,
+        _ interest: ReplicaInterest,
+        clock: ClockReading,
+        now: MonotonicTime
+    ) {
+        if !isFull, copyHashes.insert(hash).inserted {
+            recordRead(of: key, in: interest.cache, clock: clock, now: now)
+        } else {
+            addCredit(now: now)
+        }
+        wantPermit(for: interest)
+    }
+
+    /// Pays for more renewals.
+    package mutating func addCredit(now: MonotonicTime) {
+        let extended = max(activeUntil, now) + Self.creditPerRead
+        activeUntil = min(extended, now + Self.creditMax)
+    }
+
+    /// Makes the renewals that the reads so far have paid for ask for a permit.
+    package mutating func wantPermit(for interest: ReplicaInterest) {
+        permits.want(interest, until: activeUntil)
+        if interest.needsReadLease {
+            wantReadLease()
+        }
+    }
+
     /// Makes the renewals that the reads so far have paid for ask for a read lease.
     package mutating func wantReadLease() {
         readLeaseWantedUntil = activeUntil
@@ -80,11 +113,20 @@ package struct NearLease: Sendable {
     package mutating func endReadLease() {
         readLeaseEnd = .distantPast
         acceptsReadLease = false
+        permits.revokeAll()
     }
 
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
-    /// - Parameter interval: The time between two renewals.
-    package mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
+    /// - Parameters:
+    ///   - interval: The time between two renewals.
+    ///   - placement: The digest of the reader's placement.
+    ///   - checkpoint: Returns a new checkpoint.
+    package mutating func beginRenewal(
+        now: MonotonicTime,
+        interval: TimeSpan,
+        placement: UInt64 = 0,
+        checkpoint: () -> Checkpoint = { .zero }
+    ) -> NearRenewal? {
         guard !isRenewalInFlight, isActive(at: now) else { return nil }
         let wantsReadLease = now < readLeaseWantedUntil
         let interval = wantsReadLease ? min(interval, Self.readLeaseInterval) : interval
@@ -95,18 +137,23 @@ package struct NearLease: Sendable {
 
         var renewal = NearRenewal(position: position, reads: reads)
         renewal.wantsReadLease = wantsReadLease
+        if wantsReadLease {
+            renewal.sentAtMilliseconds = (now - MonotonicTime.zero).milliseconds
+        }
+        permits.request(in: &renewal, now: now, placement: placement, checkpoint: checkpoint)
         isRenewalInFlight = true
         acceptsReadLease = wantsReadLease
         sentAt = now
         reads = []
         readCount = 0
         keyBytes = 0
+        copyHashes.removeAll(keepingCapacity: true)
         return renewal
     }
 
     package enum Outcome: Sendable {
         /// The owner has confirmed the renewal, and the reader has applied the ``NearConfirmation`` with this position.
-        case confirmed(position: UInt64, readLease: TimeSpan = .zero)
+        case confirmed(position: UInt64, readLease: TimeSpan = .zero, checkpoints: [Checkpoint] = [])
         case failed
     }
 
@@ -114,11 +161,11 @@ package struct NearLease: Sendable {
         guard isRenewalInFlight, let sentAt else { return }
         isRenewalInFlight = false
         switch outcome {
-        case .confirmed(let position, let readLease):
+        case .confirmed(let position, let readLease, let checkpoints):
             confirmedAt = sentAt
-            if acceptsReadLease {
-                readLeaseEnd = max(readLeaseEnd, sentAt + min(readLease, Self.readLeaseMax) - Self.clockDriftMax)
-            }
+            let grantedEnd = acceptsReadLease ? sentAt + min(readLease, Self.readLeaseMax) - Self.clockDriftMax : .distantPast
+            readLeaseEnd = max(readLeaseEnd, grantedEnd)
+            permits.confirm(checkpoints, sentAt: sentAt, readLeaseEnd: grantedEnd)
             self.position = position
         case .failed:
             break

@@ -21,6 +21,17 @@ package struct ReplicationProgress: Sendable {
 
     package init() {}
 
+    /// Returns whether every write so far has been replicated.
+    package func isComplete(hasUnfinishedWrites: (Int) -> Bool) -> Bool {
+        guard roundStart == nil, !didLastRoundFail else { return false }
+        return sent.indices.allSatisfy { sent[$0].isEmpty && !hasUnfinishedWrites($0) }
+    }
+
+    /// For each replica, the slots whose writes may still be in flight.
+    package var unverifiedSlots: [PeerID: SlotSet] {
+        sent[bufferIndex].merging(sent[roundBufferIndex]) { $0.union($1) }
+    }
+
     /// Records that the write is about to be sent to these replicas. From now on, a broken connection may lose it.
     package mutating func willSend(_ bufferIndex: Int, slot: Slot, to replicas: [PeerID]) {
         for replica in replicas {

@@ -55,6 +55,9 @@ extension ReplicaMachine {
     package enum Effect: Hashable, Sendable {
         case store(Slot, StoreChange)
         case publish(Slot, SlotAvailability)
+        /// Whether this peer is a replica that has verified its copy against the current owner's term. Until then, the copy may lack a
+        /// write of the previous owner, and only serves reads that the owner cannot answer.
+        case publishSync(Slot, isInSync: Bool)
         /// This is indirect, because a placement change produces thousands of the other effects, which are much smaller.
         indirect case call(CallID, Request, to: PeerID)
         /// Exchange member lists with this peer.

@@ -173,15 +173,24 @@ package struct ReplicaMachine: Sendable {
 
     /// Answers another member's report request. The driver calls this only if both peers have the same placement. The requester can
     /// therefore be sure that this peer has applied that placement, and has stopped serving the slots that it lost.
+    /// - Parameter unverified: For each replica, the slots in which this peer's writes may still be in flight.
     package mutating func answer(
         to slots: SlotSet,
         of requester: PeerID,
+        unverified: [PeerID: SlotSet] = [:],
         isEmpty: (Slot) -> Bool,
         into effects: inout [Effect]
     ) -> SlotReport {
         var lagging = SlotSet()
         for missedSlots in unacknowledgedMisses.values {
             lagging.formUnion(missedSlots)
+        }
+        // A peer that remains a replica would read its copy under the new owner, who knows nothing of these writes. The order is irrelevant.
+        for (replica, sentSlots) in unverified where replica != requester {
+            let index = placement.index(of: replica)
+            for slot in sentSlots.slots where placement.rank(of: index, in: slot) < maxCopies {
+                lagging.insert(slot)
+            }
         }
 
         // Do not tell a new member that this peer is serving until the member has reported its copies. A member replaces or discards its
@@ -234,6 +243,9 @@ package struct ReplicaMachine: Sendable {
         }
         if phase != .takingOver {
             demanded.remove(slot)
+        }
+        if (state.phase == .replica) != (phase == .replica) {
+            effects.append(.publishSync(slot, isInSync: phase == .replica))
         }
         state.phase = phase
         state.call = nil

@@ -37,7 +37,7 @@ package struct SlotCopy: Hashable, Sendable {
     package var isEmpty = false
     /// This peer owns the slot and has finished taking it over.
     package var isServing = false
-    /// A replica missed one of this peer's writes and has not been notified yet.
+    /// A replica may lack one of this peer's writes without knowing it.
     package var hasLaggingReplica = false
     /// This peer is a replica of the slot, and still has to copy it from the owner.
     package var isCatchingUp = false

@@ -13,6 +13,9 @@ package struct NearConfirmation: Hashable, Sendable {
         package var tags: [TagRemovalRecord] = []
         /// Whether some tag removals are missing from `tags`, because the owner has discarded them.
         package var isIncomplete = false
+        /// Tag removals up to this clock reading may be missing from `tags`, also if they precede the reader's first entry. It is zero if
+        /// none is missing. A replica's copies can be older than that entry.
+        package var unlistedThrough = ClockReading.zero
     }
 
     /// The number of the last invalidation that the owner has sent to the reader (``InvalidationSequence``).
@@ -26,6 +29,8 @@ package struct NearConfirmation: Hashable, Sendable {
     package var verdicts: [NearValidation.Verdict] = []
     /// The duration of the reader's read lease in whole milliseconds, counted from its request. It is zero if the owner grants none.
     package var readLease: TimeSpan
+    /// For each ``ReplicaInterest``, the checkpoint before which all changes have been replicated. Zero means that the owner must be asked.
+    package var checkpoints: [Checkpoint]
 
     package init(
         number: UInt64,
@@ -33,7 +38,8 @@ package struct NearConfirmation: Hashable, Sendable {
         lostSlots: SlotSet = SlotSet(),
         removals: [Removals] = [],
         verdicts: [NearValidation.Verdict] = [],
-        readLease: TimeSpan = .zero
+        readLease: TimeSpan = .zero,
+        checkpoints: [Checkpoint] = []
     ) {
         self.number = number
         self.position = position
@@ -41,6 +47,7 @@ package struct NearConfirmation: Hashable, Sendable {
         self.removals = removals
         self.verdicts = verdicts
         self.readLease = readLease
+        self.checkpoints = checkpoints
     }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -52,13 +59,16 @@ package struct NearConfirmation: Hashable, Sendable {
             let removals = try caches.map(Removals.decode)
             let verdicts = UnsafeRawBufferPointer(message.verdicts)
             guard verdicts.count <= NearValidation.entriesMax else { throw .tooManyItems }
+            guard message.n_checkpoints <= ReplicaInterest.countMax else { throw .tooManyItems }
+            let checkpoints = UnsafeBufferPointer(start: message.checkpoints, count: message.n_checkpoints)
             return NearConfirmation(
                 number: message.number,
                 position: message.position,
                 lostSlots: try PayloadDecoder.slots(message.lost_slots),
                 removals: removals,
                 verdicts: verdicts.map { NearValidation.Verdict(rawValue: $0) ?? .outdated },
-                readLease: .milliseconds(Int64(message.read_lease_ms))
+                readLease: .milliseconds(Int64(message.read_lease_ms)),
+                checkpoints: checkpoints.map(Checkpoint.init(rawValue:))
             )
         }
     }
@@ -72,6 +82,7 @@ package struct NearConfirmation: Hashable, Sendable {
                 message.lost_slots = arena.data(lostSlots.bytes)
             }
             (message.n_removals, message.removals) = arena.messages(removals.map { $0.encoded(in: arena) })
+            (message.n_checkpoints, message.checkpoints) = arena.repeated(checkpoints.map(\.rawValue))
             if !verdicts.isEmpty {
                 message.verdicts = arena.data(verdicts.map(\.rawValue))
             }
@@ -92,7 +103,8 @@ extension NearConfirmation.Removals {
             cache: Array(cache),
             clearedThrough: ClockReading(rawValue: message.cleared_through),
             tags: records,
-            isIncomplete: message.incomplete != 0
+            isIncomplete: message.incomplete != 0,
+            unlistedThrough: ClockReading(rawValue: message.unlisted_through)
         )
     }
 
@@ -103,6 +115,7 @@ extension NearConfirmation.Removals {
         (message.n_tags, message.tags) = arena.repeated(tags.map(\.tag.rawValue))
         (message.n_clocks, message.clocks) = arena.repeated(tags.map(\.clock.rawValue))
         message.incomplete = isIncomplete ? 1 : 0
+        message.unlisted_through = unlistedThrough.rawValue
         return message
     }
 }

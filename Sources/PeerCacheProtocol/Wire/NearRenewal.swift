@@ -31,6 +31,13 @@ package struct NearRenewal: Hashable, Sendable {
     package var reads: [Reads]
     /// Whether the reader uses entries that need a read lease.
     package var wantsReadLease = false
+    /// The reader's monotonic time in milliseconds, if it wants a read lease (``RenewalDelay``).
+    package var sentAtMilliseconds: Int64 = 0
+    /// The caches that the reader wants to read from its own store.
+    package var interests: [ReplicaInterest] = []
+    /// The digest of the reader's placement. This and the checkpoint are set only if there are interests.
+    package var placement: UInt64 = 0
+    package var checkpoint = Checkpoint.zero
     /// If this is set, the request only validates these entries.
     package var validation: NearValidation?
 
@@ -42,13 +49,17 @@ package struct NearRenewal: Hashable, Sendable {
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
         self = try PayloadDecoder.unpack(bytes, peercache__near_renewal__init) { message throws(WireError) in
-            guard message.n_reads <= Self.readsMax else { throw .tooManyItems }
+            guard message.n_reads <= Self.readsMax, message.n_interests <= ReplicaInterest.countMax else { throw .tooManyItems }
             let caches = WireDecoder.elements(message.reads, message.n_reads)
             let readCount = caches.reduce(0) { $0 + $1.n_clocks }
             guard readCount <= Self.readsMax else { throw .tooManyItems }
             let reads = try caches.map(Reads.decode)
             var renewal = NearRenewal(position: message.position, reads: reads)
             renewal.wantsReadLease = message.wants_read_lease != 0
+            renewal.sentAtMilliseconds = message.sent_at_ms
+            renewal.interests = try WireDecoder.elements(message.interests, message.n_interests).map(ReplicaInterest.decode)
+            renewal.placement = message.placement
+            renewal.checkpoint = Checkpoint(rawValue: message.checkpoint)
             if let validation = message.validation {
                 renewal.validation = try NearValidation(validation.pointee)
             }
@@ -61,6 +72,10 @@ package struct NearRenewal: Hashable, Sendable {
             message.position = position
             message.wants_read_lease = wantsReadLease ? 1 : 0
             (message.n_reads, message.reads) = arena.messages(reads.map { $0.encoded(in: arena) })
+            (message.n_interests, message.interests) = arena.messages(interests.map { $0.encoded(in: arena) })
+            message.sent_at_ms = sentAtMilliseconds
+            message.placement = placement
+            message.checkpoint = checkpoint.rawValue
             if let validation {
                 message.validation = arena.repeated(CollectionOfOne(validation.encoded(in: arena))).start
             }

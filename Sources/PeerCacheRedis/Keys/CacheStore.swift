@@ -80,7 +80,15 @@ final class CacheStore: KeyStore {
     }
 
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
-        try await cache.change(key) { try translate($0, decide) }
+        let (change, result) = try await cache.change(key) { entry in
+            let (change, result) = try translate(entry, decide)
+            return (change, (change, result))
+        }
+        // The command has seen a state that a replica may not have reached yet, or a key that only the owner has evicted.
+        if case .keep = change {
+            try await cache.waitForReaders(of: key)
+        }
+        return result
     }
 
     private func translate<Result>(

@@ -29,6 +29,19 @@ import Testing
         #expect(log.confirmation(after: log.position, number: 3) == NearConfirmation(number: 3, position: log.position))
     }
 
+    @Test func eventsBeforeTheFirstValueAreSummarized() throws {
+        var log = BulkInvalidationLog(position: 100)
+        log.recordLoss(of: [Slot.all[1]])
+        log.recordClear(of: [1], through: ClockReading(rawValue: 50))
+        log.recordRemovals(records(1..<9), in: [1])
+
+        let first = log.confirmation(after: 0, firstPosition: log.position, number: 1)
+        #expect(first.lostSlots.isEmpty)
+        #expect(first.removals == [.init(cache: [1], clearedThrough: .init(rawValue: 50), unlistedThrough: .init(rawValue: 8))])
+        #expect(try first.bytes.withUnsafeBytes { try NearConfirmation($0) } == first)
+        #expect(log.confirmation(after: first.position, firstPosition: log.position, number: 1).removals.isEmpty)
+    }
+
     @Test func discardedRemovalsAreReportedOnlyToReadersThatMissedThem() throws {
         var log = BulkInvalidationLog(position: 100)
         log.recordRemovals(records(1..<2), in: [1])

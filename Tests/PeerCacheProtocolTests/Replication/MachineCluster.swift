@@ -84,7 +84,7 @@ struct MachineCluster {
                 if let receiver = ids.firstIndex(of: receiverID) {
                     calls.append(Call(from: peer, to: receiver, id: id, question: request))
                 }
-            case .synchronize, .repeatInvalidations:
+            case .publishSync, .synchronize, .repeatInvalidations:
                 break
             }
         }

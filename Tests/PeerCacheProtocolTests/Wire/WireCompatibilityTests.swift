@@ -53,11 +53,13 @@ import Testing
         source_lag_ms 95/8, requires_tier 96/12, shares_tier 97/12, fields 98/9*, quorum_code 99/6, has_versions 100/12, \
         preset_kind 101/6, single_load_timeout_ms 102/8, read_leases 103/12
         TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
-        NearRenewal: position 1/9, reads 2/16*, wants_read_lease 3/12, validation 130/16
+        NearRenewal: position 1/9, reads 2/16*, wants_read_lease 3/12, interests 4/16*, placement 5/9, checkpoint 6/9, \
+        sent_at_ms 7/3, validation 130/16
+        ReplicaInterest: cache 1/15, fingerprint 2/7, copies 3/6, near_ms 4/6, needs_read_lease 5/12
         NearValidation: cache 1/15, keys 2/15, clocks 3/9*, origins 4/7*
         NearReads: cache 1/15, keys 2/15, clocks 3/9*
-        NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*, read_lease_ms 5/6, verdicts 130/15
-        NearRemovals: cache 1/15, cleared_through 2/9, tags 3/9*, clocks 4/9*, incomplete 5/12
+        NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*, read_lease_ms 5/6, checkpoints 6/9*, verdicts 130/15
+        NearRemovals: cache 1/15, cleared_through 2/9, tags 3/9*, clocks 4/9*, incomplete 5/12, unlisted_through 6/9
         """
 
     private static var descriptors: [ProtobufCMessageDescriptor] {
@@ -88,6 +90,7 @@ import Testing
             peercache__cache__descriptor,
             peercache__tag_removals__descriptor,
             peercache__near_renewal__descriptor,
+            peercache__replica_interest__descriptor,
             peercache__near_validation__descriptor,
             peercache__near_reads__descriptor,
             peercache__near_confirmation__descriptor,

@@ -41,6 +41,7 @@ typedef struct Peercache__Caches Peercache__Caches;
 typedef struct Peercache__Cache Peercache__Cache;
 typedef struct Peercache__TagRemovals Peercache__TagRemovals;
 typedef struct Peercache__NearRenewal Peercache__NearRenewal;
+typedef struct Peercache__ReplicaInterest Peercache__ReplicaInterest;
 typedef struct Peercache__NearValidation Peercache__NearValidation;
 typedef struct Peercache__NearReads Peercache__NearReads;
 typedef struct Peercache__NearConfirmation Peercache__NearConfirmation;
@@ -528,11 +529,30 @@ struct  Peercache__NearRenewal
   size_t n_reads;
   Peercache__NearReads **reads;
   protobuf_c_boolean wants_read_lease;
+  size_t n_interests;
+  Peercache__ReplicaInterest **interests;
+  uint64_t placement;
+  uint64_t checkpoint;
+  int64_t sent_at_ms;
   Peercache__NearValidation *validation;
 };
 #define PEERCACHE__NEAR_RENEWAL__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_renewal__descriptor) \
-    , 0, 0,NULL, 0, NULL }
+    , 0, 0,NULL, 0, 0,NULL, 0, 0, 0, NULL }
+
+
+struct  Peercache__ReplicaInterest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData cache;
+  uint32_t fingerprint;
+  uint32_t copies;
+  uint32_t near_ms;
+  protobuf_c_boolean needs_read_lease;
+};
+#define PEERCACHE__REPLICA_INTEREST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__replica_interest__descriptor) \
+    , {0,NULL}, 0, 0, 0, 0 }
 
 
 struct  Peercache__NearValidation
@@ -572,11 +592,13 @@ struct  Peercache__NearConfirmation
   size_t n_removals;
   Peercache__NearRemovals **removals;
   uint32_t read_lease_ms;
+  size_t n_checkpoints;
+  uint64_t *checkpoints;
   ProtobufCBinaryData verdicts;
 };
 #define PEERCACHE__NEAR_CONFIRMATION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_confirmation__descriptor) \
-    , 0, 0, {0,NULL}, 0,NULL, 0, {0,NULL} }
+    , 0, 0, {0,NULL}, 0,NULL, 0, 0,NULL, {0,NULL} }
 
 
 struct  Peercache__NearRemovals
@@ -589,10 +611,11 @@ struct  Peercache__NearRemovals
   size_t n_clocks;
   uint64_t *clocks;
   protobuf_c_boolean incomplete;
+  uint64_t unlisted_through;
 };
 #define PEERCACHE__NEAR_REMOVALS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__near_removals__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0,NULL, 0 }
+    , {0,NULL}, 0, 0,NULL, 0,NULL, 0, 0 }
 
 
 /* Peercache__PeerFrame methods */
@@ -673,6 +696,9 @@ void   peercache__tag_removals__init
 /* Peercache__NearRenewal methods */
 void   peercache__near_renewal__init
                      (Peercache__NearRenewal         *message);
+/* Peercache__ReplicaInterest methods */
+void   peercache__replica_interest__init
+                     (Peercache__ReplicaInterest         *message);
 /* Peercache__NearValidation methods */
 void   peercache__near_validation__init
                      (Peercache__NearValidation         *message);
@@ -765,6 +791,9 @@ typedef void (*Peercache__TagRemovals_Closure)
 typedef void (*Peercache__NearRenewal_Closure)
                  (const Peercache__NearRenewal *message,
                   void *closure_data);
+typedef void (*Peercache__ReplicaInterest_Closure)
+                 (const Peercache__ReplicaInterest *message,
+                  void *closure_data);
 typedef void (*Peercache__NearValidation_Closure)
                  (const Peercache__NearValidation *message,
                   void *closure_data);
@@ -809,6 +838,7 @@ extern const ProtobufCMessageDescriptor peercache__caches__descriptor;
 extern const ProtobufCMessageDescriptor peercache__cache__descriptor;
 extern const ProtobufCMessageDescriptor peercache__tag_removals__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_renewal__descriptor;
+extern const ProtobufCMessageDescriptor peercache__replica_interest__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_validation__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_reads__descriptor;
 extern const ProtobufCMessageDescriptor peercache__near_confirmation__descriptor;

@@ -44,6 +44,7 @@ struct LocalLayer {
             store: services.store,
             near: services.coherence.near,
             coherence: services.coherence,
+            subscribers: definition.replacedSubscribers ?? ReplicaSubscribers(coherence: services.coherence),
             nearRenewer: services.nearRenewer,
             validator: services.nearValidator
         )
@@ -66,7 +67,7 @@ struct LocalLayer {
             inputs: inputs
         )
 
-        bulkRemover = BulkRemover(cache: descriptor, services: services, backingStore: definition.backingStore)
+        bulkRemover = BulkRemover(cache: descriptor, services: services, nearCache: nearCache, backingStore: definition.backingStore)
 
         derivedValues = DerivedValueRemover(
             cluster: cluster,

@@ -1,0 +1,84 @@
+/// Reads the copies that this peer stores as a replica, as far as their owners permit (`protocol.md, "Reads at replicas"`).
+///
+/// A copy is used under the same rule as a near-cache entry: the owner must have confirmed it recently, and no invalidation may have
+/// outdated it. ``ReplicaSubscribers`` is the owner's side.
+package final class ReplicaReader: Sendable {
+    private let cache: CacheDescriptor
+    private let replicator: Replicator
+    private let entries: CacheEntries
+    private let nearCache: NearEntries
+    /// What ordinary reads ask the owners for, or `nil` if they do not use copies.
+    private let configuredInterest: ReplicaInterest?
+    /// The same for reads that must see all writes.
+    private let allWritesInterest: ReplicaInterest?
+
+    init(services: PeerServices, local: LocalLayer) {
+        let cache = local.descriptor
+        self.cache = cache
+        replicator = services.replicator
+        entries = local.entries
+        nearCache = local.nearCache
+
+        let hasReplicas = cache.hasReadableCopies && cache.failure == nil && !local.cluster.isObserver
+        // Changes wait for a lease only if the values are cache-only, or if they belong to the Redis port.
+        let hasLeases = cache.usesReadLeases || (cache.isUntyped && !cache.usesNear)
+        let interest = ReplicaInterest(
+            cache: cache.nameBytes,
+            fingerprint: cache.typeFingerprint,
+            copies: cache.copies,
+            nearFor: cache.nearFor,
+            needsReadLease: hasLeases
+        )
+        configuredInterest = hasReplicas && cache.usesNear ? interest : nil
+        allWritesInterest = hasReplicas && hasLeases ? interest : nil
+    }
+
+    /// Returns this peer's copy of a key that another peer owns, or `nil` if the owner has to be asked.
+    package func read(
+        _ key: HashedKey,
+        freshness: ReadIntent.Freshness,
+        sizes: CacheEntries.Sizes = .all,
+        _ routing: Routing
+    ) -> FoundValue? {
+        guard let interest = freshness == .allWrites ? allWritesInterest : configuredInterest else { return nil }
+        guard routing.isReplica(key.slot, copies: cache.copies), let owner = routing.owner(key.hash), owner != routing.me else {
+            return nil
+        }
+        // A loader's inputs must be as new as its own start, even while a change is still running.
+        guard !NearReader.isBypassed else { return nil }
+        guard let checkpoint = nearCache.nearRenewer.checkpoint(for: interest, from: owner, routing) else {
+            requestPermit(for: interest, from: owner, ifStoring: key)
+            return nil
+        }
+
+        // The order matters: the checkpoint says nothing about the state of the store before it was received.
+        guard isInSync(key.slot) else { return nil }
+        // A missing key may have been evicted here, and only the owner can reload an expired one.
+        guard var found = entries.storedValue(key, sizes: sizes), !found.isExpired else { return nil }
+        guard !mayBeStale(found, of: key, since: checkpoint) else { return nil }
+
+        nearCache.nearRenewer.recordReplicaRead(of: key, stamp: found.stamp, interest, owner: owner)
+        found.isFromReplica = true
+        return found
+    }
+
+    private func mayBeStale(_ found: FoundValue, of key: HashedKey, since checkpoint: Checkpoint) -> Bool {
+        let near = nearCache.near
+        if !found.tags.isEmpty, near.mayHaveMissedTagRemoval(in: cache.index.value, stamp: found.stamp) {
+            return true
+        }
+        return near.mayBeStale(hash: key.hash, cache: cache.index.value, stamp: found.stamp, since: checkpoint)
+    }
+
+    /// A permit makes changes wait for this peer, so it is requested only if it would have saved a request.
+    private func requestPermit(for interest: ReplicaInterest, from owner: PeerID, ifStoring key: HashedKey) {
+        guard isInSync(key.slot), key.withView(entries.storedInfo)?.isTombstone == false else { return }
+        nearCache.noteReplicaRead()
+        nearCache.nearRenewer.requestPermit(for: interest, from: owner)
+    }
+
+    private func isInSync(_ slot: Slot) -> Bool {
+        guard replicator.isInSync(slot) else { return false }
+        return replicator.lease.isHeld && !replicator.resumption.withholdsValues(of: cache)
+    }
+}

@@ -1,0 +1,168 @@
+import PeerCacheTestTools
+import PeerCacheTestTraits
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+@testable import PeerCacheTransport
+
+/// Tests that a replica does not read an outdated copy. All durations are virtual.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct ReplicaFreshnessTests {
+    enum Change: CaseIterable {
+        case set
+        case setLargeValue
+        case update
+        case touch
+        case remove
+        case setMany
+        case removeMany
+        case removeTag
+        case removeAll
+
+        func apply(to key: Int, in cache: Cache<Int, String>) async throws {
+            switch self {
+            case .set:
+                try await cache.set(key, "new")
+            case .setLargeValue:
+                try await cache.set(key, String(repeating: "x", count: 600_000))
+            case .update:
+                try await cache.update(key) { $0 = "new" }
+            case .touch:
+                try await cache.touch(key, ttl: .zero)
+            case .remove:
+                try await cache.remove(key)
+            case .setMany:
+                try await cache.setMany([key: "new"])
+            case .removeMany:
+                try await cache.removeMany([key])
+            case .removeTag:
+                try await cache.removeAll(tagged: "tag")
+            case .removeAll:
+                try await cache.removeAll()
+            }
+        }
+    }
+
+    /// With the default options, a change returns before it has been replicated.
+    @Test(arguments: Change.allCases, 0..<3) func copyIsNotReadAfterAChangeHasReturned(change: Change, writer: Int) async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            try await cluster.warmUp()
+            #expect(cluster.ownCopy(of: cluster.key) == "old")
+            try await change.apply(to: cluster.key, in: cluster.caches[writer])
+            #expect(cluster.ownCopy(of: cluster.key) != "old")
+        }
+    }
+
+    @Test func copyIsReadAgainOnceTheChangeHasArrived() async throws {
+        try await withCluster(of: 2) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            try await cluster.warmUp()
+            try await cluster.owner.set(cluster.key, "new")
+            try await ClusterClock.sleep(for: .milliseconds(10))
+            #expect(cluster.ownCopy(of: cluster.key) == "new")
+        }
+    }
+
+    /// The owner's directory does not list this entry, because the owner has not served it.
+    @Test(arguments: [CacheOptions(), .cacheOnly()]) func nearEntryOfACopyIsInvalidated(options: CacheOptions) async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: options)
+            try await cluster.warmUp()
+            try await cluster.replica.expect(cluster.key, "old")
+            #expect(cluster.replica.nearValue(cluster.key) == "old")
+            #expect(cluster.remoteReadCount == 0)
+            try await cluster.caches[2].set(cluster.key, "new")
+            #expect(cluster.replica.nearValue(cluster.key) == nil)
+        }
+    }
+
+    @Test func changeOutlastsThePermitOfACutOffReplicaOnce() async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: .cacheOnly())
+            try await cluster.warmUp()
+            try cluster.setLink(isBlocked: true)
+            #expect(cluster.ownCopy(of: cluster.key) == "old")
+            let first = try await NearCluster.duration { try await cluster.owner.remove(cluster.key) }
+            #expect(cluster.ownCopy(of: cluster.key) == nil)
+            #expect(first < .milliseconds(500))
+
+            let second = try await NearCluster.duration { try await cluster.owner.remove(cluster.keys[1]) }
+            #expect(cluster.ownCopy(of: cluster.keys[1]) == nil)
+            #expect(second < .milliseconds(10))
+            try cluster.setLink(isBlocked: false)
+        }
+    }
+
+    @Test func cutOffReplicaStopsReadingWithinNearFor() async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions(nearFor: .milliseconds(600)))
+            try await cluster.warmUp()
+            try cluster.setLink(isBlocked: true)
+            try await ClusterClock.sleep(for: .milliseconds(300))
+            // The near-cache entry must not get a lifetime of its own.
+            try await cluster.replica.expect(cluster.key, "old")
+            try await ClusterClock.sleep(for: .milliseconds(300))
+            #expect(cluster.ownCopy(of: cluster.key) == nil)
+            #expect(cluster.replica.nearValue(cluster.key) == nil)
+            try cluster.setLink(isBlocked: false)
+        }
+    }
+
+    @Test(arguments: [CacheOptions(), .cacheOnly()]) func replicaThatHasMissedAWriteAsksTheOwner(options: CacheOptions) async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: options)
+            try await cluster.warmUp()
+            try cluster.setLink(isBlocked: true)
+            try await cluster.owner.set(cluster.key, "new")
+            peers[0].cluster.directory.connection(to: peers[1].cluster.me)?.closeAsTimedOut()
+            try await ClusterClock.sleep(for: .seconds(1))
+            try cluster.setLink(isBlocked: false)
+            for _ in 0..<1_000 {
+                #expect(cluster.ownCopy(of: cluster.key) != "old")
+                try await ClusterClock.sleep(for: .milliseconds(5))
+            }
+            try await eventually("the replica has caught up") { cluster.ownCopy(of: cluster.key) == "new" }
+        }
+    }
+
+    /// The replica does not hear from the caller, and it has never been a reader of the owner.
+    @Test(arguments: [false, true]) func copyIsNotReadAfterAMissedBulkRemoval(byTag: Bool) async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            try peers[2].setLink(to: peers[1], isBlocked: true)
+            if byTag {
+                await cluster.caches[2].invalidate(tagged: "tag")
+            } else {
+                await cluster.caches[2].invalidateAll()
+            }
+            for _ in 0..<50 {
+                #expect(cluster.ownCopy(of: cluster.key) == nil)
+                try await ClusterClock.sleep(for: .milliseconds(10))
+            }
+            try peers[2].setLink(to: peers[1], isBlocked: false)
+        }
+    }
+
+    @Test(arguments: [CacheOptions(), .cacheOnly()]) func noCopyIsStaleWhileAnOwnerLeaves(options: CacheOptions) async throws {
+        try await withCluster(of: 4) { peers in
+            let cluster = try await ReplicaCluster(peers, options: options)
+            try await cluster.warmUp()
+            async let leaving: Void = peers[0].stop()
+            var hitCount = 0
+            for round in 0..<400 {
+                let key = cluster.keys[round % cluster.keys.count]
+                try await cluster.caches[2].set(key, "\(round)")
+                for copy in (1..<4).compactMap({ cluster.ownCopy(of: key, on: $0) }) {
+                    #expect(copy == "\(round)")
+                    hitCount += 1
+                }
+                try await ClusterClock.sleep(for: .milliseconds(10))
+            }
+            #expect(hitCount > 0)
+            await leaving
+        }
+    }
+}
