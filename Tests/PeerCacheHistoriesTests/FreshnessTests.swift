@@ -51,14 +51,14 @@ import Testing
         queuedUntil: Int? = nil,
         owner: InstanceNumber? = 0,
         reader: InstanceNumber,
-        isNearHit: Bool = true
+        source: Call.Source = .nearCache
     ) -> Bool {
         var write = HistoryFixture.call(kind, on: 0, 11_000...11_001)
         write.queuedUntil = queuedUntil.map(HistoryFixture.time)
         write.owners = owner.map { [$0] }
         var read = HistoryFixture.call(.read, on: reader, 11_100...11_100)
         read.owners = write.owners
-        read.isNearHit = isNearHit
+        read.source = source
         let change = Freshness.Change(version: 1, call: write)
         return freshness.violation(by: read, returning: 0, after: [change], in: HistoryFixture.history(fault: fault)) == nil
     }
@@ -76,7 +76,7 @@ import Testing
 
     @Test func faultExcusesNoReadIfReaderAndOwnerAreHealthy() {
         #expect(!allowsDuringFault(withNearCache, reader: 1))
-        #expect(!allowsDuringFault(withNearCache, reader: 1, isNearHit: false))
+        #expect(!allowsDuringFault(withNearCache, reader: 1, source: .unknown))
         #expect(allowsDuringFault(withNearCache, reader: 2))
         #expect(allowsDuringFault(withNearCache, owner: 2, reader: 1))
         #expect(allowsDuringFault(withNearCache, change: .bestEffort, queuedUntil: 12_000, reader: 1))
@@ -88,12 +88,13 @@ import Testing
         freshness.usesReadLeases = true
         #expect(!allowsDuringFault(freshness, fault, reader: 2))
         #expect(!allowsDuringFault(freshness, fault, owner: 2, reader: 1))
-        #expect(allowsDuringFault(freshness, fault, reader: 2, isNearHit: false))
+        #expect(!allowsDuringFault(freshness, fault, reader: 2, source: .ownCopy))
+        #expect(allowsDuringFault(freshness, fault, reader: 2, source: .unknown))
     }
 
     @Test func confirmedInvalidationBindsTheNearCacheOfASickReader() {
         #expect(!allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2))
-        #expect(allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2, isNearHit: false))
+        #expect(allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2, source: .unknown))
     }
 
     @Test func tagInvalidationBindsHealthyReadersUnlessItIsQueued() {

@@ -205,6 +205,8 @@ def check_progress(history: History) -> Iterator[Violation]:
     for prefix in NEAR_CACHED:
         if not any(call.is_near_hit and call.key.startswith(prefix) for call in calls):
             yield Violation("no progress", [f"get {prefix}: no read was a near-cache hit"])
+    if not any(call.is_replica_hit for call in calls):
+        yield Violation("no progress", ["get: no replica has read its own copy"])
 
 
 def check(history: History) -> list[Violation]:

@@ -38,13 +38,16 @@ class Call:
     audit: int | None = None
     # Whether the near cache has certainly served this read.
     is_near_hit: bool = False
+    # Whether a member that does not own the key has certainly served this read itself, from its store or its near cache.
+    is_replica_hit: bool = False
     # Whether this row's invalidation returned while its member had removals queued.
     is_queued: bool = False
     # The ID that a login returned.
     session_id: str | None = None
 
     def __str__(self) -> str:
-        result = self.error or ("near hit" if self.is_near_hit else self.outcome.value)
+        source = "near hit" if self.is_near_hit else "replica hit" if self.is_replica_hit else ""
+        result = self.error or source or self.outcome.value
         return f"[{self.start:.3f}, {self.end:.3f}] {self.member}: {self.operation} {self.key} = {self.value} ({result})"
 
 
@@ -108,9 +111,9 @@ class History:
         """Returns the time before which every acknowledged write must be visible to the read.
 
         This is normally the start of the read. While an owner is unresponsive, a replica may answer without the latest writes.
-        A near cache may not, because these keys have read leases.
+        A near cache may not, and neither may a replica that reads its own copy, because these keys have read leases.
         """
-        if read.is_near_hit:
+        if read.is_near_hit or read.is_replica_hit:
             return read.start
         for fault in self.faults:
             if fault.allows_stale_reads and fault.start <= read.end and read.start <= fault.end:

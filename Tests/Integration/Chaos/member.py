@@ -79,6 +79,8 @@ class Member:
                 call.outcome, call.is_queued = Outcome.OK, True
             case ["ok", result, "near"] if result.isdigit():
                 call.outcome, call.value, call.is_near_hit = Outcome.OK, int(result), True
+            case ["ok", result, "replica"] if result.isdigit():
+                call.outcome, call.value, call.is_replica_hit = Outcome.OK, int(result), True
             case ["ok", session_id] if command and command.startswith("log-in "):
                 call.outcome, call.session_id = Outcome.OK, session_id
             case ["ok", result] if result.isdigit():

@@ -18,6 +18,10 @@ def near_hit(start: float, key: str, value: int, member: str = "m1", seconds: fl
     return Call(member, "get", key, value, start, start + seconds, Outcome.OK, is_near_hit=True)
 
 
+def replica_hit(start: float, key: str, value: int, member: str = "m1") -> Call:
+    return Call(member, "get", key, value, start, start + 0.001, Outcome.OK, is_replica_hit=True)
+
+
 def fault(kind: str, allows_stale_reads: bool, owner: str = "m3") -> Fault:
     """Returns a fault of the member m2."""
     return Fault(kind, allows_stale_reads, replicated_until=5, start=10, end=20, victims=["m2"], owners={"row": owner, "price": owner})
@@ -75,6 +79,7 @@ class SessionTests(CheckerTestCase):
             self.expect([], *changes, call(13, f"get {key}", 1), faults=faults)
             self.expect([], *changes, near_hit(11.5, key, 1, "m2"), faults=faults)
             self.expect(["session resurrected"], *changes, near_hit(12.1, key, 1, "m2"), faults=faults)
+            self.expect(["session resurrected"], *changes, replica_hit(12.1, key, 1, "m2"), faults=faults)
 
     def test_finds_a_session_after_the_faster_of_two_logouts(self) -> None:
         slow = Call("m3", "remove", "login", None, 2, 9, Outcome.OK)
@@ -241,7 +246,11 @@ class ProgressTests(CheckerTestCase):
         calls = [call(12, f"{operation} {key}", 1) for operation, key in checkers.WORKLOAD if operation != "increment"]
         for read in calls:
             read.is_near_hit = read.operation == "get"
-        return calls
+        return [*calls, replica_hit(12, "row", 1)]
+
+    def test_requires_replica_hits(self) -> None:
+        calls = [read for read in self.others() if not read.is_replica_hit]
+        self.expect(["no progress"], *calls, call(12, "increment counter", 1), faults=[fault("kill", allows_stale_reads=True)])
 
     def test_requires_near_cache_hits(self) -> None:
         calls = [*self.others(), call(12, "increment counter", 1)]

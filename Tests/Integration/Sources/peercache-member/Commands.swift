@@ -16,7 +16,8 @@ import PeerCache
 ///
 /// The response is `ID ok [VALUE]`, `ID miss`, `ID indeterminate` or `ID failed CODE`.
 ///
-/// `watch CACHE COMMAND… ID` runs a read, and adds the word `near` to its response if the near cache has certainly served it.
+/// `watch CACHE COMMAND… ID` runs a read, and adds `near` or `replica` to its response if the member's near cache or its own copy has
+/// certainly served it.
 ///
 /// `state` responds with `ID ok MEMBERS SILENT REASONS`:
 /// - `MEMBERS` is the number of members that hold slots.
@@ -128,10 +129,12 @@ struct Commands: Sendable {
 
     #if !RELEASED
     private func answer(_ words: [String], watching cacheName: String) async -> String {
-        guard let before = ReadCounts(ofCache: cacheName, on: peer) else { return "failed unknownCache" }
+        let key = words[0] == "get" ? words[1] : nil
+        guard let before = ReadCounts(ofCache: cacheName, key: key, on: peer) else { return "failed unknownCache" }
         let answer = await answer(words)
-        let isNearHit = ReadCounts(ofCache: cacheName, on: peer)?.hasOnlyNearHits(since: before) == true
-        return isNearHit && answer.hasPrefix("ok ") ? "\(answer) near" : answer
+        let after = ReadCounts(ofCache: cacheName, key: key, on: peer)
+        guard answer.hasPrefix("ok "), let source = after?.source(since: before) else { return answer }
+        return "\(answer) \(source.rawValue)"
     }
     #endif
 

@@ -190,7 +190,7 @@ package struct Freshness: Sendable {
     }
 
     private func allowsStaleRead(_ fault: Episode, of change: Call, by read: Call, in history: History) -> Bool {
-        if read.isNearHit, bindsEveryNearCache(change), !mayUndo(change, in: fault, before: read, in: history) {
+        if read.source != .unknown, bindsEveryNearCache(change), !mayUndo(change, in: fault, before: read, in: history) {
             return false
         }
         guard !spares(fault, change, read), !mustReload(after: fault, change, read) else { return false }

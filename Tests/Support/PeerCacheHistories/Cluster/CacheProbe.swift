@@ -13,12 +13,9 @@ struct CacheProbe: Sendable {
 
     struct ReadCounts {
         var nearHits: UInt64 = 0
+        var ownHits: UInt64 = 0
         var otherReads: UInt64 = 0
-
-        /// If this holds at the end of a read, the near cache has served it, even if other reads ran at the same time.
-        func hasOnlyNearHits(since earlier: ReadCounts) -> Bool {
-            nearHits > earlier.nearHits && otherReads == earlier.otherReads
-        }
+        var placement: UInt64 = 0
     }
 
     private let peer: CachePeer
@@ -41,9 +38,27 @@ struct CacheProbe: Sendable {
         for cache in cacheNames.compactMap({ peer.engine.caches[$0] }) {
             let counters = cache.statistics.counters
             counts.nearHits += counters.value(.nearHits)
-            counts.otherReads += counters.value(.ownHits) + counters.value(.peerHits) + counters.misses
+            counts.ownHits += counters.value(.ownHits)
+            counts.otherReads += counters.value(.peerHits) + counters.misses
         }
+        counts.placement = peer.cluster.routing.digest
         return counts
+    }
+
+    /// Returns what has certainly served a read that has just ended, even if other reads ran at the same time.
+    func source(ofReadOf keys: [Int], since earlier: ReadCounts) -> Call.Source {
+        let counts = readCounts
+        guard counts.otherReads == earlier.otherReads else { return .unknown }
+        if counts.ownHits == earlier.ownHits {
+            return counts.nearHits > earlier.nearHits ? .nearCache : .unknown
+        }
+        return counts.placement == earlier.placement && ownsNone(of: keys) ? .ownCopy : .unknown
+    }
+
+    private func ownsNone(of keys: [Int]) -> Bool {
+        guard let storedKeys, let cache = peer.engine.caches[cacheNames[0]]?.descriptor, !cache.isStrict else { return false }
+        let routing = peer.cluster.routing
+        return !keys.flatMap(storedKeys).contains { routing.isOwned(cache.hash($0)) }
     }
 
     /// Returns the instances that own the keys in this peer's placement, or nil if that is unknown.

@@ -5,6 +5,14 @@ package typealias InstanceNumber = Int
 
 /// One call that the simulated application made to the library.
 package struct Call: Sendable, CustomStringConvertible {
+    /// What has certainly served a read. A fault excuses fewer stale reads from the known sources, because those need a lease.
+    package enum Source: String, Sendable {
+        case unknown
+        case nearCache = "the near cache"
+        /// The instance did not own the key, and has read it from its own store or its near cache.
+        case ownCopy = "its own copy"
+    }
+
     /// A function of the library, and the guarantees that apply to all of its calls.
     package struct Operation: Sendable {
         package enum Kind: Sendable {
@@ -67,8 +75,7 @@ package struct Call: Sendable, CustomStringConvertible {
     package var queuedUntil: SimulatedTime?
     /// The owners of the call's keys at its start and at its end, as its instance saw them. It is nil if the workload cannot tell.
     package var owners: Set<InstanceNumber>?
-    /// Whether the call was a read that only the near cache can have served.
-    package var isNearHit = false
+    package var source = Source.unknown
     /// Whether an instance had other options for the call's strict cache, and so counted as a failed voter.
     var mayLackQuorum = false
 
@@ -91,7 +98,7 @@ package struct Call: Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        let source = isNearHit ? " from the near cache" : ""
+        let source = source == .unknown ? "" : " from \(source.rawValue)"
         let ownership = owners.map { ", owned by \($0.sorted())" } ?? ""
         return "\(operation.name)(\(key)) on instance \(instance) from \(start) to \(end): \(outcome) \(result)\(source)\(ownership)"
     }

@@ -80,7 +80,7 @@ final class VersionLedger: Sendable {
 
     // MARK: Instances
 
-    /// Records the owners and the near-cache hits of an instance's calls, and lets it read keys right after others have changed them.
+    /// Records the owners and the sources of an instance's calls, and lets it read keys right after others have changed them.
     ///
     /// An invalidation takes a fraction of a millisecond to arrive, so random reads would hardly ever overtake one.
     func add(_ instance: Instance, probe: CacheProbe, read: @escaping @Sendable (_ key: Int) async -> Void) {
@@ -163,8 +163,9 @@ final class VersionLedger: Sendable {
         let countsBefore = probe?.readCounts
         let versions = await run(call, for: keys, probe: probe) {
             let versions = try await body()
-            if let probe, let countsBefore, probe.readCounts.hasOnlyNearHits(since: countsBefore) {
-                recorder.update { $0.calls[call].isNearHit = true }
+            if let probe, let countsBefore {
+                let source = probe.source(ofReadOf: keys, since: countsBefore)
+                recorder.update { $0.calls[call].source = source }
             }
             return versions
         }

@@ -1,0 +1,62 @@
+import PeerCache
+import PeerCacheCore
+import PeerCacheEngine
+import PeerCacheHistories
+import PeerCacheRPC
+import PeerCacheTestRuntime
+import PeerCacheTestTraits
+import PeerCacheTransport
+import Testing
+
+/// Directed scenarios in which a replica has missed a removal, and could read its own copy. Random histories rarely reach them.
+@Suite(.parallel) struct ReplicaFaultTests {
+    /// Returns the keys whose own copies the reader would use now.
+    private func usableCopies(of keys: [Int], on reader: ServiceInstance) async throws -> [Int] {
+        try await reader.run { instance in
+            let cache = try #require(instance.peer.engine.caches[instance.visits.name])
+            return keys.filter { key in
+                let hashedKey = cache.descriptor.key(key.withKeyBytes { Array($0) })
+                return cache.primaryBackup.replicaReader.read(hashedKey, freshness: .configured, instance.peer.cluster.routing) != nil
+            }
+        }
+    }
+
+    /// Stores keys whose last replica is the victim. Their owner's successor is therefore another instance.
+    private func storeKeys(in cluster: ServiceCluster, ownedBy owner: ServiceInstance) async throws -> [Int] {
+        let reader = cluster.victim.peer.id
+        let keys = try await cluster.keys(in: \.visits) { replicas in replicas.first == owner.peer.id && replicas.last == reader }
+        try await owner.run { try await $0.visits.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, 0) })) }
+        try await ClusterClock.sleep(for: .milliseconds(500))
+        return keys
+    }
+
+    @Test func removalOutlastsThePermitOfACutOffReplica() async throws {
+        try await ServiceCluster.run { cluster in
+            let keys = try await storeKeys(in: cluster, ownedBy: cluster.healthy[0])
+            try await cluster.repeating(for: .seconds(1)) { _ = try await usableCopies(of: keys, on: cluster.victim) }
+            try #require(try await usableCopies(of: keys, on: cluster.victim) == keys)
+
+            cluster.isolate([cluster.victim])
+            try await cluster.healthy[1].run { try await $0.visits.removeMany(keys) }
+            #expect(try await usableCopies(of: keys, on: cluster.victim).isEmpty)
+        }
+    }
+
+    /// The successor has the removal, but does not know that the other replica lacks it.
+    @Test(arguments: [false, true]) func replicaComparesItsCopyWithANewOwnerFirst(isGraceful: Bool) async throws {
+        try await ServiceCluster.run { cluster in
+            let reader = cluster.victim
+            let owner = cluster.healthy[0]
+            let keys = try await storeKeys(in: cluster, ownedBy: owner)
+            owner.process.dropPackets(to: reader.process)
+            try await owner.run { try await $0.visits.removeMany(keys) }
+
+            async let departure: Void = isGraceful ? cluster.stop(owner) : cluster.kill(owner)
+            for _ in 0..<2_000 {
+                try #require(try await usableCopies(of: keys, on: reader).isEmpty)
+                try await ClusterClock.sleep(for: .milliseconds(2))
+            }
+            try await departure
+        }
+    }
+}
