@@ -20,7 +20,8 @@ public struct CacheOptions: Sendable, Hashable {
     /// replicas than that, a primary-backup cache waits for all of them, and a strict cache throws.
     public var ackedBy: Int
     /// How long an instance that is paused or cut off may still serve an old value from its near cache. Defaults to nil, which means 1 s.
-    /// Setting it to zero disables the near cache. In a strict cache, nil means zero, because a near-cache hit consults no replica.
+    /// Setting it to zero disables the near cache, and keeps replicas from reading their own copies. In a strict cache, nil means zero,
+    /// because a near-cache hit consults no replica.
     ///
     /// A healthy instance has dropped the old value by the time that a change returns. While a process reads from its near cache, it
     /// regularly asks each owner to confirm that no invalidation was lost. It stops using an owner's entries `nearFor` after the last

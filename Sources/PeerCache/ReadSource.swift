@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 public enum ReadSource: String, Sendable, Hashable, Codable {
     /// This process's near cache, which holds decoded values.
     case near
-    /// This peer's own store.
+    /// This peer's own store, as the key's owner or as a replica that is in sync.
     case own
     /// The owner, over the network.
     case peer

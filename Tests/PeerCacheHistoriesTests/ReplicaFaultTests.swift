@@ -48,14 +48,17 @@ import Testing
             let reader = cluster.victim
             let owner = cluster.healthy[0]
             let keys = try await storeKeys(in: cluster, ownedBy: owner)
+            let removed = Array(keys.dropFirst())
             owner.process.dropPackets(to: reader.process)
-            try await owner.run { try await $0.visits.removeMany(keys) }
+            try await owner.run { try await $0.visits.removeMany(removed) }
 
             async let departure: Void = isGraceful ? cluster.stop(owner) : cluster.kill(owner)
-            for _ in 0..<2_000 {
-                try #require(try await usableCopies(of: keys, on: reader).isEmpty)
+            var usable: [Int] = []
+            for _ in 0..<10_000 where usable.isEmpty {
                 try await ClusterClock.sleep(for: .milliseconds(2))
+                usable = try await usableCopies(of: keys, on: reader)
             }
+            #expect(usable == [keys[0]])
             try await departure
         }
     }

@@ -66,6 +66,25 @@ import Testing
         }
     }
 
+    /// A large value can arrive long after its invalidation. The write's first steps stand in for it here.
+    @Test func copyIsNotReadWhileAWriteIsInFlight() async throws {
+        try await withCluster(of: 2) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            try await cluster.warmUp()
+            let untyped = cluster.owner.untyped
+            let replication = untyped.owner.writes.replication
+            let bufferIndex = replication.beginWrite()
+            let key = untyped.descriptor.key(cluster.key.keyBytes)
+            untyped.nearCache.invalidateNearEntries(of: key, below: peers[0].cluster.makeStamp(above: .zero))
+            for _ in 0..<20 {
+                try await ClusterClock.sleep(for: .milliseconds(100))
+                #expect(cluster.ownCopy(of: cluster.key) == nil)
+            }
+            replication.endWrite(bufferIndex)
+            try await eventually("the block has ended") { cluster.ownCopy(of: cluster.key) != nil }
+        }
+    }
+
     /// The owner's directory does not list this entry, because the owner has not served it.
     @Test(arguments: [CacheOptions(), .cacheOnly()]) func nearEntryOfACopyIsInvalidated(options: CacheOptions) async throws {
         try await withCluster(of: 3) { peers in
