@@ -11,8 +11,9 @@
     F(void, ERR_clear_error, (void)) \
     F(void *, OSSL_LIB_CTX_new, (void)) \
     F(void *, OSSL_PROVIDER_load, (void *context, const char *name)) \
-    F(int, EVP_Q_digest, \
-      (void *context, const char *name, const char *properties, const void *bytes, size_t count, unsigned char *digest, size_t *digest_count)) \
+    F(void *, EVP_MD_fetch, (void *context, const char *name, const char *properties)) \
+    F(int, EVP_Digest, \
+      (const void *bytes, size_t count, unsigned char *digest, unsigned int *digest_count, const void *algorithm, void *engine)) \
     F(unsigned char *, EVP_Q_mac, \
       (void *context, const char *name, const char *properties, const char *digest, const void *parameters, const void *key, size_t key_count, \
        const unsigned char *bytes, size_t count, unsigned char *mac, size_t mac_size, size_t *mac_count)) \
@@ -39,6 +40,9 @@ static pthread_once_t once = PTHREAD_ONCE_INIT;
 // `load` writes the following variables once.
 static char problem[256];
 static void *context;
+// Finding an algorithm by its name takes longer than hashing a session ID.
+static void *sha1;
+static void *sha256;
 
 static bool load_cipher(const void *provider) {
     // The default provider is never unloaded and its table of ciphers is static, so its functions can be kept.
@@ -68,7 +72,13 @@ static void load(void) {
     // Use a private context, so that neither the system's nor the application's OpenSSL configuration can disable algorithms that peers need.
     context = OSSL_LIB_CTX_new();
     void *provider = context ? OSSL_PROVIDER_load(context, "default") : NULL;
-    if (!provider || !load_cipher(provider)) snprintf(problem, sizeof problem, "libcrypto does not support AES-256-GCM");
+    if (!provider || !load_cipher(provider)) {
+        snprintf(problem, sizeof problem, "libcrypto does not support AES-256-GCM");
+        return;
+    }
+    sha1 = EVP_MD_fetch(context, "SHA1", NULL);
+    sha256 = EVP_MD_fetch(context, "SHA256", NULL);
+    if (!sha1 || !sha256) snprintf(problem, sizeof problem, "libcrypto does not support SHA-1 and SHA-256");
 }
 
 const char *peercache_libcrypto_problem(void) {
@@ -81,9 +91,14 @@ bool peercache_checked(bool succeeded) {
     return succeeded;
 }
 
-bool peercache_digest(const char *name, const void *bytes, size_t count, void *digest) {
+bool peercache_sha1(const void *bytes, size_t count, void *digest) {
     if (peercache_libcrypto_problem()) return false;
-    return peercache_checked(EVP_Q_digest(context, name, NULL, bytes, count, digest, NULL) == 1);
+    return peercache_checked(EVP_Digest(bytes, count, digest, NULL, sha1, NULL) == 1);
+}
+
+bool peercache_sha256(const void *bytes, size_t count, void *digest) {
+    if (peercache_libcrypto_problem()) return false;
+    return peercache_checked(EVP_Digest(bytes, count, digest, NULL, sha256, NULL) == 1);
 }
 
 bool peercache_hmac_sha256(const void *key, size_t key_count, const void *bytes, size_t count, void *mac) {

@@ -57,16 +57,20 @@ extension Cryptography {
     }
 
     package static func sha1(_ bytes: [UInt8]) -> [UInt8] {
-        digest("SHA1", bytes, byteCount: sha1Bytes)
+        digest(bytes, byteCount: sha1Bytes, using: peercache_sha1)
     }
 
     package static func sha256(_ bytes: [UInt8]) -> [UInt8] {
-        digest("SHA256", bytes, byteCount: sha256Bytes)
+        digest(bytes, byteCount: sha256Bytes, using: peercache_sha256)
     }
 
-    private static func digest(_ name: String, _ bytes: [UInt8], byteCount: Int) -> [UInt8] {
+    private static func digest(
+        _ bytes: [UInt8],
+        byteCount: Int,
+        using hash: (UnsafeRawPointer?, Int, UnsafeMutableRawPointer?) -> Bool
+    ) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: byteCount) { digest, count in
-            require(peercache_digest(name, bytes, bytes.count, digest.baseAddress))
+            require(hash(bytes, bytes.count, digest.baseAddress))
             count = byteCount
         }
     }

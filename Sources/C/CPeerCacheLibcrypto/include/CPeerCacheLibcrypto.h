@@ -11,8 +11,11 @@
 /// Loads the library on the first call. Returns NULL if it is usable, or a human-readable reason if it is not.
 const char *peercache_libcrypto_problem(void);
 
-/// Computes a hash. `name` is "SHA1" for a 20-byte `digest`, or "SHA256" for a 32-byte one.
-bool peercache_digest(const char *name, const void *bytes, size_t count, void *digest);
+/// Computes a 20-byte `digest`.
+bool peercache_sha1(const void *bytes, size_t count, void *digest);
+
+/// Computes a 32-byte `digest`.
+bool peercache_sha256(const void *bytes, size_t count, void *digest);
 
 /// Writes a 32-byte HMAC to `mac`. `key` can have any length, but must not be NULL.
 bool peercache_hmac_sha256(const void *key, size_t key_count, const void *bytes, size_t count, void *mac);
