@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheCore
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -10,6 +11,10 @@ internal import Foundation
 package enum ValueType {
     /// Common types that use references internally, but whose copies are independent.
     private static let copyOnWriteTypes: [Any.Type] = [String.self, Data.self, URL.self, ByteBuffer.self]
+    /// An existential is at least one word larger than this.
+    private static let smallPropertyBytesMax = MemoryLayout<Any>.size - MemoryLayout<Int>.size
+    /// The results of ``hasPlainType(_:)`` by type. Used only for lookups.
+    private static let plainTypes = Lock<[ObjectIdentifier: Bool]>([:])
 
     /// Returns whether a type is a class or actor, or an optional or collection of such objects. Returns false for a structure that
     /// contains references, because even `String` and `Data` contain references.
@@ -23,6 +28,40 @@ package enum ValueType {
 
     /// Returns whether a value certainly contains no object, at any depth. Anything that reflection cannot examine counts as an object.
     package static func isShareable(_ value: Any) -> Bool {
+        // Reflection takes almost as long as decoding, so it is done only once for the usual types.
+        let id = ObjectIdentifier(type(of: value))
+        let isPlain = plainTypes.withLock { $0[id] } ?? hasPlainType(value)
+        plainTypes.withLock { $0[id] = isPlain }
+        return isPlain || containsNoObject(value)
+    }
+
+    /// Returns whether the value is a structure whose declared property types rule out objects.
+    ///
+    /// A mirror shows what an existential contains, not the property's type. An existential takes more room than a small value though, so
+    /// the structure has none if it is exactly as large as its properties' values. `any Error` is the exception, because it is a pointer.
+    private static func hasPlainType(_ value: Any) -> Bool {
+        let type = type(of: value)
+        guard !isAlwaysShareable(type) else { return true }
+        let mirror = Mirror(reflecting: value)
+        guard mirror.displayStyle == .struct, !(type is any CustomReflectable.Type) else { return false }
+
+        var size = 0
+        for (_, property) in mirror.children {
+            let propertyType = Swift.type(of: property)
+            let layout = layout(of: propertyType)
+            let isSmall = layout.size <= smallPropertyBytesMax && layout.alignment <= MemoryLayout<Any>.alignment
+            guard isSmall, !(propertyType is any Error.Type), hasPlainType(property) else { return false }
+            let padding = (layout.alignment - size % layout.alignment) % layout.alignment
+            size += padding + layout.size
+        }
+        return size == layout(of: type).size
+    }
+
+    private static func layout<Value>(of type: Value.Type) -> (size: Int, alignment: Int) {
+        (MemoryLayout<Value>.size, MemoryLayout<Value>.alignment)
+    }
+
+    private static func containsNoObject(_ value: Any) -> Bool {
         var pending = [value]
         while let value = pending.popLast() {
             let type = type(of: value)
