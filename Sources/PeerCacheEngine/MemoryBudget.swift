@@ -7,6 +7,7 @@ package struct MemoryBudget: Sendable {
     private static let mebibyte = 1 << 20
     private static let nearEntryBytesMin = 128
     private static let nearEntriesMin = 16
+    private static let smallLoanBytesMax = 18 * mebibyte
     private static let invalidationLogBytesMax = 2 * mebibyte
     private static let outboxBytesMin = mebibyte
     private static let outboxBytesMax = 16 * mebibyte
@@ -36,8 +37,11 @@ package struct MemoryBudget: Sendable {
     var nearBytes: Int { nearCachingBytes - sharerBytes }
     var nearEntriesMax: Int { max(Self.nearEntriesMin, nearBytes / Self.nearEntryBytesMin) }
     /// The most that the near cache borrows. The allocator may keep what it gives back, so a larger loan could exceed the rule for
-    /// containers. The `footprint` benchmark checks that.
-    var nearLoanBytesMax: Int { totalBytes / 6 }
+    /// containers. The rule's fixed allowance leaves room for more if `memory` is small. The `footprint` benchmark checks that.
+    var nearLoanBytesMax: Int {
+        let smallLoanBytes = min(totalBytes * 3 / 10, Self.smallLoanBytesMax)
+        return max(totalBytes / 8, smallLoanBytes)
+    }
 
     // MARK: Queues
 

@@ -5,6 +5,8 @@ internal import Synchronization
 extension NearStore {
     /// One entry may take at most `costMax / entryCostDivisor`. This cap keeps one insertion from emptying the store.
     private static let entryCostDivisor = 8
+    /// The store is nearly full when it has only this part of its limit left.
+    private static let nearlyFullDivisor = 8
     /// A resize retires its entries in small batches, because an event loop may have to destroy a whole batch.
     private static let evictionsPerRetirement = 256
 
@@ -15,6 +17,11 @@ extension NearStore {
 
     /// The total cost that the entries may have at present.
     package var currentCostMax: Int { costLimit.load(ordering: .relaxed) }
+
+    package var isNearlyFull: Bool {
+        let limit = currentCostMax
+        return limit - cost.load(ordering: .relaxed) < limit / Self.nearlyFullDivisor
+    }
 
     /// Changes the limit on the total cost, and evicts the excess. The limit falls only as fast as entries are evicted, so that no
     /// insertion has to evict the rest.

@@ -3,11 +3,9 @@
 /// The store keeps its limit, so it never evicts because of the loan. Instead, the loan shrinks as the store grows.
 struct NearLoan: Sendable {
     /// The loan has ended when the store has only this part of its share left.
-    private static let reserveDivisor = 8
-    /// A decoded value may take this many times its cost. See ``DecodedSize``.
-    private static let bytesPerCost = 2
-    /// The near cache needs more room when it has only this part of its limit left.
-    private static let nearlyFullDivisor = 8
+    private static let reserveDivisor = 32
+    /// A typical decoded value takes this many times its cost. The ``MemoryBudget`` leaves room for the twofold that ``DecodedSize`` allows.
+    private static let bytesPerCost = 1.5
     private static let evictionsPerTick = 50_000
     /// Writers that need a page wait while pages are released.
     private static let releasedBytesPerTick = 4 << 20
@@ -24,12 +22,10 @@ struct NearLoan: Sendable {
         self.heapTrimmer = heapTrimmer
     }
 
-    private var isNearCacheNearlyFull: Bool {
-        let limit = near.currentCostMax
-        return limit - near.usage.cost < limit / Self.nearlyFullDivisor
+    private var borrowedBytes: Int {
+        let borrowedCost = max(0, near.usage.cost - budget.nearBytes)
+        return Int(Double(borrowedCost) * Self.bytesPerCost)
     }
-
-    private var borrowedBytes: Int { max(0, near.usage.cost - budget.nearBytes) * Self.bytesPerCost }
 
     private var spareBytes: Int { max(0, store.unusedBytes - budget.storeBytes / Self.reserveDivisor) }
 
@@ -43,7 +39,7 @@ struct NearLoan: Sendable {
 
         // Only whole pages can be lent. A handoff leaves gaps in all pages, and the store would not close them until it is full.
         // Compaction pauses a shard, so it is done only for a near cache that would use the pages.
-        if isNearCacheNearlyFull, lentBytes < allowedBytes {
+        if near.isNearlyFull, lentBytes < allowedBytes {
             store.compact()
         }
 
@@ -63,7 +59,7 @@ struct NearLoan: Sendable {
     }
 
     private func setLoan(toBytes bytes: Int) {
-        let cost = budget.nearBytes + bytes / Self.bytesPerCost
+        let cost = budget.nearBytes + Int((Double(bytes) / Self.bytesPerCost).rounded(.up))
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         near.resize(toCost: cost, now: now, evictionsMax: Self.evictionsPerTick)
     }

@@ -75,7 +75,7 @@ import Testing
             let borrowed = try await readHotKeys(on: peer) - Self.ownShare
             #expect(borrowed > 0)
             let store = peer.engine.store.memory
-            #expect(store.limit - store.usedBytes >= 2 * borrowed, "the store has released the pages that it lends")
+            #expect(store.limit - store.usedBytes >= borrowed * 3 / 2, "the store has released the pages that it lends")
         }
     }
 
@@ -88,13 +88,13 @@ import Testing
                 [UInt8](repeating: 1, count: 210_000)
             }
             for _ in 0..<10 {
-                for key in 0..<20 {
+                for key in 0..<30 {
                     _ = try await cache.get(key)
                 }
                 try await ClusterClock.sleep(for: .milliseconds(200))
             }
             let wholeLoan = MemoryBudget(totalBytes: Self.memory.bytes).nearLoanBytesMax
-            #expect(peer.engine.coherence.near.currentCostMax == Self.ownShare + wholeLoan / 2)
+            #expect(peer.engine.coherence.near.currentCostMax == Self.ownShare + (2 * wholeLoan + 2) / 3)
         }
     }
 

@@ -30,6 +30,11 @@ struct FootprintCommand: AsyncParsableCommand {
         decode: { Array(buffer: $0).map { Int($0) } }
     )
 
+    /// With this part of the memory in use, the store has more to lend than the near cache may borrow.
+    private static let loanFillDivisor = 3
+    /// The loan grows in steps, and all of them fit into this time.
+    private static let loanGrowthTime = Duration.seconds(8)
+
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "The peer's memory in MiB.") var memory = 256
     @Option(help: .hidden) var kind: Kind?
@@ -74,8 +79,8 @@ struct FootprintCommand: AsyncParsableCommand {
         return Double(try ResidentMemory.peak()) / Double(1 << 20)
     }
 
-    /// Writes values until the store has evicted half as many as it holds. Written values also enter the near cache, which borrows from the
-    /// store at first. The cache is then emptied and filled again, so that the balance shifts both ways.
+    /// Lets the near cache take its largest loan, and then writes values until the store has evicted half as many as it holds. The cache is
+    /// then emptied and filled again, so that the balance shifts both ways.
     private func fill<Value: Sendable>(_ codec: ValueCodec<Value>, _ value: (Int) -> Value) async throws {
         var configuration = CachePeerConfiguration(cluster: "bench")
         configuration.bind = .init(host: "127.0.0.1", port: 0)
@@ -89,6 +94,13 @@ struct FootprintCommand: AsyncParsableCommand {
         for _ in 0..<2 {
             let evictionsBefore = peer.snapshot().evictions
             var count = 0
+            while peer.snapshot().caches["values"]?.bytes ?? 0 < (memory << 20) / Self.loanFillDivisor {
+                for key in count..<count + 1_000 {
+                    try await cache.set(key, value(key))
+                }
+                count += 1_000
+            }
+            try await read(0..<count, from: cache)
             while Int(peer.snapshot().evictions - evictionsBefore) * 3 <= count {
                 for key in count..<count + 10_000 {
                     try await cache.set(key, value(key))
@@ -100,5 +112,18 @@ struct FootprintCommand: AsyncParsableCommand {
                 try await Task.sleep(for: .milliseconds(100))
             }
         }
+    }
+
+    /// Reads the keys from two tasks, so that different threads allocate the near cache's entries.
+    private func read<Value: Sendable>(_ keys: Range<Int>, from cache: Cache<Int, Value>) async throws {
+        let end = ContinuousClock.now + Self.loanGrowthTime
+        @Sendable func readUntilEnd() async throws {
+            while ContinuousClock.now < end {
+                _ = try await cache.get(Int.random(in: keys))
+            }
+        }
+        async let other: Void = readUntilEnd()
+        try await readUntilEnd()
+        try await other
     }
 }
