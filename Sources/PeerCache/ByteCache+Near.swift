@@ -31,9 +31,11 @@ extension ByteCache {
         guard let found = try await read(key, othersMayLoad: false, freshness: .configured) else { return nil }
 
         guard let token, isCurrent, mayKeep(found, of: hashedKey, in: untyped) else {
-            return SharedEntry(bytes: found.bytes, ttl: found.ttl?.duration, isShared: false)
+            return SharedEntry(bytes: found.bytes, ttl: found.ttl?.duration)
         }
-        let entry = SharedEntry(bytes: found.bytes.compacted(), ttl: found.ttl?.duration, isShared: true)
+        // A suspended entry may have decoded this value already.
+        let existing = untyped.nearCache.object(for: hashedKey, stamp: found.stamp) as? NearBox<SharedEntry>
+        let entry = existing?.value ?? SharedEntry(bytes: found.bytes.compacted(), ttl: found.ttl?.duration, stamp: found.stamp)
         let encodedBytes = found.bytes.readableBytes
         let decodedBytes = untyped.nearCache.decodedSize.charge(encodedBytes: encodedBytes)
         let byteCount = SharedEntry.overheadBytes + encodedBytes + decodedBytes

@@ -227,19 +227,25 @@ package struct ByteCache: Sendable {
     }
 
     /// Updates a key atomically at its owner, without loading it. Strict caches do not support this.
-    /// - Parameter decide: Maps the cached value to a change and a result. It runs again if another write intervenes.
-    package func change<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) throws -> (Change, R)) async throws -> R {
+    /// - Parameters:
+    ///   - assumed: The value that the key probably has. If that is right, the update takes one request instead of two.
+    ///   - decide: Maps the cached value to a change and a result. It runs again if another write intervenes.
+    package func change<R: Sendable>(
+        _ key: [UInt8],
+        assuming assumed: FoundValue? = nil,
+        _ decide: (Entry?) throws -> (Change, R)
+    ) async throws -> R {
         let untyped = cache
         try rejectIfVersioned(of: untyped)
         return try await PeerCacheError.converting {
-            try await untyped.client.change(key) { found in
+            try await untyped.client.change(key, assuming: assumed) { found in
                 let (change, result) = try decide(found.map(Entry.init))
                 return (change.resolved(exists: found != nil, defaultTTL: defaultTTL), result)
             }
         }
     }
 
-    /// Waits until no peer reads an older value than the key's owner has. Call this after a ``change(_:_:)`` that has kept the value.
+    /// Waits until no peer reads an older value than the key's owner has. Call this after a ``change(_:assuming:_:)`` that has kept the value.
     package func waitForReaders(of key: [UInt8]) async throws {
         let untyped = cache
         try await PeerCacheError.converting { try await untyped.primaryBackup.waitForReaders(of: untyped.descriptor.key(key)) }

@@ -148,6 +148,7 @@ final class StrictCache: Consistency {
     /// Always throws. An update would be a quorum read and then a quorum write, and voters cannot detect another write between the two.
     func update<Result>(
         _ key: HashedKey,
+        assuming _: FoundValue?,
         waiting _: WaitPolicy,
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> Result {

@@ -1,3 +1,4 @@
+internal import NIOCore
 internal import PeerCacheTransport
 
 /// The end of a session ID, which names a user and the generation of that user's logins (``UserLogins``).
@@ -12,12 +13,12 @@ struct LoginTicket {
     /// The length of a ticket's text.
     static let length = marker.count + 2 * fieldLength
 
-    let userHash: [UInt8]
-    let generation: [UInt8]
+    let userHash: ArraySlice<UInt8>
+    let generation: ArraySlice<UInt8>
 
     init(userHash: [UInt8], generation: [UInt8]) {
-        self.userHash = userHash
-        self.generation = generation
+        self.userHash = userHash[...]
+        self.generation = generation[...]
     }
 
     /// Returns nil if the ID does not end in a ticket.
@@ -25,8 +26,13 @@ struct LoginTicket {
         let fieldsLength = 2 * Self.fieldLength
         guard id.dropLast(fieldsLength).suffix(Self.marker.count).elementsEqual(Self.marker) else { return nil }
         let fields = id.suffix(fieldsLength)
-        userHash = Array(fields.prefix(Self.fieldLength))
-        generation = Array(fields.suffix(Self.fieldLength))
+        userHash = fields.prefix(Self.fieldLength)
+        generation = fields.suffix(Self.fieldLength)
+    }
+
+    /// Returns whether a user's record has this ticket's generation.
+    func matches(_ record: ByteBuffer) -> Bool {
+        record.withUnsafeReadableBytes { $0.elementsEqual(generation) }
     }
 
     /// The text to append to a session's ID.

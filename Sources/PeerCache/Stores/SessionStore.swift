@@ -433,7 +433,7 @@ public struct SessionStore: Sendable {
     /// Atomically changes the key that has the session. Returns false if neither key has it.
     private func applyIfPresent(to keys: SessionKeys, _ makeChange: (ByteCache.Entry) -> ByteCache.Change) async throws -> Bool {
         for key in keys.searchOrder {
-            let isPresent = try await cache.change(key) { entry in
+            let isPresent = try await cache.change(key, assuming: cache.nearEntry(key)?.found) { entry in
                 guard let entry else {
                     return (.keep, false)
                 }

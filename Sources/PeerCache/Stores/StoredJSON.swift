@@ -9,7 +9,7 @@ public struct StoredJSON: Sendable {
     public let ttl: Duration?
 
     init(_ entry: ByteCache.Entry, in cache: ByteCache) {
-        self.init(SharedEntry(bytes: entry.value, ttl: entry.ttl, isShared: false), in: cache)
+        self.init(SharedEntry(bytes: entry.value, ttl: entry.ttl), in: cache)
     }
 
     init(_ entry: SharedEntry, in cache: ByteCache) {

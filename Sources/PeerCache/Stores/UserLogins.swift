@@ -39,7 +39,7 @@ struct UserLogins: Sendable {
     func isValid(_ ticket: LoginTicket?) async throws -> Bool {
         guard let ticket else { return true }
         guard let record = try await cache.getShared(Self.key(for: ticket.userHash)) else { return false }
-        return record.bytes.readableBytesView.elementsEqual(ticket.generation)
+        return ticket.matches(record.bytes)
     }
 
     /// Like ``isValid(_:)``, but also returns false if the near cache cannot tell.
@@ -51,7 +51,7 @@ struct UserLogins: Sendable {
     /// Returns the user's record if the near cache has it, and it has the ticket's generation.
     private func nearRecord(of ticket: LoginTicket) -> SharedEntry? {
         guard let record = cache.nearEntry(Self.key(for: ticket.userHash)) else { return nil }
-        return record.bytes.readableBytesView.elementsEqual(ticket.generation) ? record : nil
+        return ticket.matches(record.bytes) ? record : nil
     }
 
     /// Checks a ticket like ``isValid(_:)``, and keeps it valid for at least `ttl`.
@@ -61,7 +61,7 @@ struct UserLogins: Sendable {
             return true
         }
         return try await cache.change(Self.key(for: ticket.userHash)) { record in
-            guard let record, record.value.readableBytesView.elementsEqual(ticket.generation) else {
+            guard let record, ticket.matches(record.value) else {
                 return (.keep, false)
             }
             return (renewal(of: record, for: ttl), true)
@@ -93,7 +93,7 @@ struct UserLogins: Sendable {
     func wasRevoked(_ ticket: LoginTicket) async throws -> Bool {
         guard var list = try await cache.get(Self.revocationsKey(for: ticket.userHash), othersMayLoad: false)?.value else { return false }
         while let generation = list.readBytes(length: LoginTicket.fieldLength) {
-            if generation == ticket.generation {
+            if generation.elementsEqual(ticket.generation) {
                 return true
             }
         }
@@ -123,11 +123,11 @@ struct UserLogins: Sendable {
         return needed + min(needed, Self.marginMax)
     }
 
-    static func key(for userHash: [UInt8]) -> [UInt8] {
-        [keyPrefix] + userHash
+    static func key(for userHash: some Collection<UInt8>) -> [UInt8] {
+        SessionKeys.key(prefix: keyPrefix, userHash)
     }
 
-    static func revocationsKey(for userHash: [UInt8]) -> [UInt8] {
-        [revocationsKeyPrefix] + userHash
+    static func revocationsKey(for userHash: some Collection<UInt8>) -> [UInt8] {
+        SessionKeys.key(prefix: revocationsKeyPrefix, userHash)
     }
 }

@@ -13,8 +13,10 @@ package protocol Consistency: AnyObject, Sendable {
     func readMany(_ keys: KeyList, intent: ReadIntent) async throws -> [BatchResult]
     func write(_ content: Content, to key: HashedKey, waiting policy: WaitPolicy) async throws -> WriteReceipt
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write.
+    /// - Parameter assumed: A value for the first attempt to start from. A write succeeds only if the key still has that value.
     func update<Result>(
         _ key: HashedKey,
+        assuming assumed: FoundValue?,
         waiting policy: WaitPolicy,
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> Result

@@ -3,6 +3,7 @@ extension CacheClient {
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write, and its errors are rethrown.
     package func change<Result>(
         _ key: [UInt8],
+        assuming assumed: FoundValue? = nil,
         waiting policy: WaitPolicy = .untilTimeout,
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> Result {
@@ -49,7 +50,7 @@ extension CacheClient {
                 // The changes are autoclosures, so they read `hasWritten` after the update.
                 try await otherVersions.invalidating(hasWritten ? [key.bytes] : [], afterWriteWaiting: policy) {
                     try await derivedValues.changing(hasWritten ? .keys([key.hash]) : nil) {
-                        try await consistency.update(key, waiting: policy, decideChecked)
+                        try await consistency.update(key, assuming: assumed, waiting: policy, decideChecked)
                     }
                 }
             }

@@ -3,6 +3,7 @@ extension PrimaryBackupCache {
     /// Reads the key at its owner, calls `decide`, and writes the result if the key's latest known stamp is unchanged.
     package func update<Result>(
         _ key: HashedKey,
+        assuming assumed: FoundValue?,
         waiting policy: WaitPolicy,
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> Result {
@@ -11,6 +12,8 @@ extension PrimaryBackupCache {
             throw cache.updateUnsupportedError
         }
         var wantsLock = false
+        // With a tier, the owner's read may find that its own value is outdated.
+        var assumed = cache.hasBackingStore ? nil : assumed
         return try await router.run(.update, key.hash, hasFallback: policy.hasFallback) {
             step,
             routing,
@@ -21,6 +24,8 @@ extension PrimaryBackupCache {
             let attempt: KeyRouter.Attempt<Result>
             if owner == routing.me {
                 attempt = try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, waiting: policy, decide)
+            } else if let written = try await update(key, assuming: assumed.take(), at: owner, routing, deadline, waiting: policy, decide) {
+                attempt = written
             } else {
                 attempt = try await update(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, waiting: policy, decide)
             }
@@ -68,6 +73,23 @@ extension PrimaryBackupCache {
         }
     }
 
+    /// Skips the read at the owner. Returns `nil` if `decide` writes nothing, because only a write would verify the assumed value.
+    private func update<Result>(
+        _ key: HashedKey,
+        assuming assumed: FoundValue?,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline,
+        waiting policy: WaitPolicy,
+        _ decide: (FoundValue?) throws -> (UpdateAction, Result)
+    ) async throws -> KeyRouter.Attempt<Result>? {
+        // An unanswered read leaves no doubt about the key, whereas an unanswered write is indeterminate.
+        guard let assumed, cluster.health[owner].isAnswering, !replicator.lease.refusesWrites(to: owner) else { return nil }
+        guard case (.write(let content, let preserved), let result) = try decide(assumed) else { return nil }
+        let change = Change(content: content, preserved: preserved, seen: VersionedValue(found: assumed, latestKnownStamp: assumed.stamp))
+        return try await write(change, to: key, at: owner, routing, deadline, waiting: policy, returning: result)
+    }
+
     private func update<Result>(
         _ key: HashedKey,
         at owner: PeerID,
@@ -105,12 +127,32 @@ extension PrimaryBackupCache {
             releaseUpdateLock(versioned, of: key, to: owner)
             return .done(decision.result)
         }
+        let change = Change(content: content, preserved: preserved, seen: versioned)
+        return try await write(change, to: key, at: owner, routing, deadline, waiting: policy, returning: decision.result)
+    }
 
+    /// A write that is valid only if the key has not changed since it was seen.
+    private struct Change {
+        let content: Content
+        let preserved: UpdateAction.PreservedAttributes
+        let seen: VersionedValue
+    }
+
+    private func write<Result>(
+        _ change: Change,
+        to key: HashedKey,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline,
+        waiting policy: WaitPolicy,
+        returning result: Result
+    ) async throws -> KeyRouter.Attempt<Result> {
+        let content = change.content
         let request = Request.compareAndSet(
             start: cluster.now,
-            expected: versioned.latestKnownStamp,
-            updateLock: versioned.updateLock,
-            preserving: preserved
+            expected: change.seen.latestKnownStamp,
+            updateLock: change.seen.updateLock,
+            preserving: change.preserved
         )
         let write = cache.message(request, key: key.bytes, content: content)
         switch await cluster.call(owner, write, timeout: RequestTimeout(deadline), waiting: policy) {
@@ -129,7 +171,7 @@ extension PrimaryBackupCache {
         case let response:
             return try unanswered(response, by: owner, mayHaveWritten: true)
         }
-        return .done(decision.result)
+        return .done(result)
     }
 
     /// Releases the update lock at the owner without writing, so that other callers need not wait for it to expire.

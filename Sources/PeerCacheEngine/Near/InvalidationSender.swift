@@ -33,8 +33,6 @@ final class InvalidationSender: Sendable {
         var hasMissedInvalidation = false
         /// When the reader last failed to acknowledge in time.
         var wasLateAt = MonotonicTime.distantPast
-        /// When this peer last confirmed a renewal of the reader.
-        var renewedAt = MonotonicTime.distantPast
         var renewalDelay = RenewalDelay()
     }
 
@@ -62,20 +60,17 @@ final class InvalidationSender: Sendable {
 
     /// Records that a peer is about to receive a value or a confirmation.
     /// - Parameters:
-    ///   - leaseEnd: For a confirmation, the end of the read lease that it grants. Otherwise, `nil`.
+    ///   - leaseEnd: The end of the read lease that the response grants.
     ///   - position: The current position of the ``BulkInvalidationLog``. It is evaluated only for a new reader.
     func register(
         _ peer: PeerID,
         at now: MonotonicTime,
-        leaseEnd: MonotonicTime?,
+        leaseEnd: MonotonicTime = .distantPast,
         position: @autoclosure () -> UInt64
     ) -> Registration {
         state.withLock { state in
             var reader = state.readers[peer] ?? makeReader(&state, position: position())
-            reader.ledger.confirm(at: now, leaseEnd: leaseEnd ?? .distantPast)
-            if leaseEnd != nil {
-                reader.renewedAt = max(reader.renewedAt, now)
-            }
+            reader.ledger.confirm(at: now, leaseEnd: leaseEnd)
             state.readers[peer] = reader
             return Registration(bit: reader.bit, number: reader.ledger.number, firstPosition: reader.firstPosition)
         }
@@ -118,11 +113,10 @@ final class InvalidationSender: Sendable {
         }
     }
 
-    /// - Parameter lifetime: If this is given, no change waits for a reader whose last renewal is longer ago than this.
-    func send(_ subject: WireInvalidation.Subject, to peer: PeerID, awaitedWithin lifetime: TimeSpan? = nil) {
+    func send(_ subject: WireInvalidation.Subject, to peer: PeerID) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = cluster.directory.connection(to: peer)?.post { _, frames in
-            if let number = record(subject, for: peer, awaitedWithin: lifetime) {
+            if let number = record(subject, for: peer) {
                 frames.append(WireInvalidation(subject, number: number))
             }
         }
@@ -131,19 +125,14 @@ final class InvalidationSender: Sendable {
             return
         }
         // The reader detects the gap in the next message.
-        _ = record(subject, for: peer, awaitedWithin: lifetime)
+        _ = record(subject, for: peer)
         setHasMissedInvalidation(true, of: peer)
     }
 
     /// Returns the invalidation's number, or `nil` if the peer is not a reader.
-    private func record(_ subject: WireInvalidation.Subject, for peer: PeerID, awaitedWithin lifetime: TimeSpan?) -> UInt64? {
+    private func record(_ subject: WireInvalidation.Subject, for peer: PeerID) -> UInt64? {
         state.withLock { state in
             state.readers.change(peer) { reader in
-                // Such a reader needs a new confirmation first, which carries this number.
-                if let lifetime, ClusterClock.monotonicNow >= reader.renewedAt + lifetime {
-                    reader.ledger.skip()
-                    return reader.ledger.number
-                }
                 hasUnacknowledged.store(true, ordering: .releasing)
                 return reader.ledger.record(subject)
             }

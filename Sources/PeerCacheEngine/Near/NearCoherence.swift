@@ -10,9 +10,6 @@ package final class NearCoherence: Sendable {
     private static let shardCount = 16
     /// Renewals extend an entry for at most this long after it was requested, so that the owner can eventually stop tracking the reader.
     static let renewableFor = TimeSpan.seconds(3_600)
-    /// The same for an entry that a replica has made from its own copy. It is short, because all changes in that replica's slots wait for
-    /// it meanwhile.
-    static let copyRenewableFor = TimeSpan.seconds(10)
     /// If repairs affect more shared keys of a shard than this, the readers drop all entries from this peer instead of those keys.
     private static let repairedKeysPerShardMax = 64
 
@@ -72,7 +69,8 @@ package final class NearCoherence: Sendable {
         return reader.number
     }
 
-    private func register(_ peer: PeerID, at now: MonotonicTime, leaseEnd: MonotonicTime? = nil) -> InvalidationSender.Registration {
+    private func register(_ peer: PeerID, at now: MonotonicTime, leaseEnd: MonotonicTime = .distantPast) -> InvalidationSender.Registration
+    {
         sender.register(peer, at: now, leaseEnd: leaseEnd, position: bulkInvalidations.withLock { $0.position })
     }
 

@@ -80,12 +80,10 @@ package final class NearEntries: Sendable {
     /// If the value is not cacheable, as during a takeover, the entry is suspended until its owner has validated it.
     package func keepNear(_ object: AnyObject, of found: FoundValue, for key: HashedKey, bytes: Int, token: NearStore.Token, isWrite: Bool)
     {
-        let renewableFor = found.isFromReplica ? NearCoherence.copyRenewableFor : NearCoherence.renewableFor
-        let longestLifetime = cache.renewsNearEntries ? max(cache.nearFor, renewableFor) : cache.nearFor
+        let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
+        let longestLifetime = max(cache.nearFor, renewableFor)
         let lifetime = min(found.ttl?.timeSpan ?? .max, longestLifetime)
-        // A replica's copy is only as current as the last confirmation, so the first hit has to extend the entry.
-        let initialLifetime = found.isFromReplica ? .zero : min(cache.initialNearLifetime, lifetime)
-        let expires = found.isCacheable ? token.takenAt + initialLifetime : NearStore.suspendedExpiry
+        let expires = found.isCacheable ? token.takenAt + min(cache.initialNearLifetime, lifetime) : NearStore.suspendedExpiry
         let insertion = key.withView { key in
             near.insert(
                 object,

@@ -58,7 +58,8 @@ package final class ReplicaReader: Sendable {
         guard !mayBeStale(found, of: key, since: checkpoint) else { return nil }
 
         nearCache.nearRenewer.recordReplicaRead(of: key, stamp: found.stamp, interest, owner: owner)
-        found.isFromReplica = true
+        // The owner has not registered this peer for the key, so a near-cache entry must be validated first.
+        found.isCacheable = false
         return found
     }
 

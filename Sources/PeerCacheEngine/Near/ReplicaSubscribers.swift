@@ -45,7 +45,7 @@ package final class ReplicaSubscribers: Sendable {
         return state.withLock { state in
             let old = state.subscribers[replica]?.subscription
             var subscription = subscription(of: replica, copies: interest.copies, routing, replacing: old)
-            subscription.extend(for: interest, now: ClusterClock.monotonicNow, renewableFor: NearCoherence.copyRenewableFor)
+            subscription.extend(for: interest, now: ClusterClock.monotonicNow)
             state.subscribers[replica] = Subscriber(bit: bit, subscription: subscription)
             hasSubscribers.store(true, ordering: .sequentiallyConsistent)
             return subscription.slots
@@ -65,12 +65,7 @@ package final class ReplicaSubscribers: Sendable {
         let owned = placement.slots(ownedBy: routing.me)
         let index = placement.index(of: replica)
         let slots = SlotSet(owned.filter { placement.rank(of: index, in: $0) < min(copies, placement.ranks) })
-
-        // The replica's near cache can still have entries from slots that it no longer stores, and no directory lists them.
-        if let abandoned = old?.slots.subtracting(slots).intersection(SlotSet(owned)), !abandoned.isEmpty {
-            coherence.sender.send(.slots(abandoned), to: replica)
-        }
-        return ReplicaSubscription(placement: routing.digest, copies: copies, slots: slots, replacing: old)
+        return ReplicaSubscription(placement: routing.digest, copies: copies, slots: slots)
     }
 
     /// Returns the checkpoint for a confirmation.
@@ -97,7 +92,7 @@ package final class ReplicaSubscribers: Sendable {
         state.withLock { state in
             for (replica, subscriber) in state.subscribers where subscriber.bit & notified == 0 {
                 guard subscriber.subscription.slots.contains(slot) else { continue }
-                coherence.sender.send(.key(hash: hash, below: stamp), to: replica, awaitedWithin: subscriber.subscription.lifetime)
+                coherence.sender.send(.key(hash: hash, below: stamp), to: replica)
             }
         }
     }

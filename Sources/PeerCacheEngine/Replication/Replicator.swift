@@ -35,6 +35,8 @@ package final class Replicator: Sendable {
     private let inbox = Lock(Inbox())
     /// The raw ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
+    /// The slots whose availability is not `owner`.
+    private let unservedSlots = Lock(SlotSet())
     /// How often this peer has begun to serve each slot. The counts wrap around, and are only compared within one request.
     let takeoverCounts = SlotBytes(0)
     /// One flag per slot, which is 1 if the ``ReplicaMachine`` holds the slot. The store may hold other slots for strict caches.
@@ -98,9 +100,9 @@ package final class Replicator: Sendable {
         syncFlags[slot] != 0 && availability(of: slot) == .replica
     }
 
-    /// Whether this peer has finished taking over all of these slots. Takes no lock.
+    /// Whether this peer has finished taking over all of these slots.
     func servesAll(_ slots: SlotSet) -> Bool {
-        slots.slots.allSatisfy { availability(of: $0) == .owner }
+        slots.intersection(unservedSlots.withLock { $0 }).isEmpty
     }
 
     /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
@@ -280,6 +282,7 @@ package final class Replicator: Sendable {
             provisionalSlots.withLock { $0 = SlotSet() }
             takeoverSources.withLock { $0 = TakeoverSources() }
             lease.startOver(as: me)
+            unservedSlots.withLock { $0 = SlotSet() }
             for slot in Slot.all {
                 store.release(slot)
                 replicaFlags[slot] = 0
@@ -370,6 +373,7 @@ package final class Replicator: Sendable {
                 if availability != .owner, self.availability(of: slot) == .owner {
                     lostSlots.append(slot)
                 }
+                unservedSlots.withLock { availability == .owner ? $0.remove(slot) : $0.insert(slot) }
                 availabilities[slot] = availability.rawValue
             case .publishSync(let slot, let isInSync):
                 syncFlags[slot] = isInSync ? 1 : 0

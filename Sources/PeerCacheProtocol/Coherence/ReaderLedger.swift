@@ -63,7 +63,7 @@ package struct ReaderLedger: Sendable {
         return number
     }
 
-    /// Uses up a number that no change waits for. Unless the reader receives that number, it detects a gap in the next message.
+    /// Leaves out a number, so that the reader detects a gap in the next message.
     package mutating func skip() {
         number &+= 1
     }

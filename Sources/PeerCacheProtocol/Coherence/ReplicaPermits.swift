@@ -40,6 +40,10 @@ package struct ReplicaPermits: Sendable {
     /// Adds the current interests to a renewal.
     mutating func request(in renewal: inout NearRenewal, now: MonotonicTime, placement: UInt64, checkpoint: () -> Checkpoint) {
         entries.removeAll { $0.wantedUntil <= now }
+        // The owner forgets the earlier placement's slots, so its permits must not become valid again if that placement returns.
+        if placement != requested.placement {
+            revokeAll()
+        }
         requested = (entries.map(\.interest), placement)
         guard !entries.isEmpty else { return }
         renewal.interests = requested.interests

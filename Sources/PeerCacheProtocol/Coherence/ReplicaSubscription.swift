@@ -18,32 +18,22 @@ package struct ReplicaSubscription: Sendable {
     package let copies: Int
     /// The owner's slots that the replica stores under that placement.
     package let slots: SlotSet
-    /// The longest time for which one confirmation lets the replica use a value.
-    package private(set) var lifetime = TimeSpan.zero
-    /// When the replica can no longer have a permit, or a near-cache entry that was made from a copy.
+    /// When the replica's last permit ends.
     package private(set) var endsAt = MonotonicTime.distantPast
     /// The latest checkpoint before which all changes have been replicated.
     package private(set) var checkpoint = Checkpoint.zero
     /// The next checkpoint, and the owner's clock reading from when it arrived.
     private var pending: (checkpoint: Checkpoint, clock: ClockReading)?
 
-    /// - Parameter old: The subscription under the previous placement. The replica's near-cache entries from that time can still be in use.
-    package init(placement: UInt64, copies: Int, slots: SlotSet, replacing old: ReplicaSubscription? = nil) {
+    package init(placement: UInt64, copies: Int, slots: SlotSet) {
         self.placement = placement
         self.copies = copies
         self.slots = slots
-        if let old {
-            lifetime = old.lifetime
-            endsAt = old.endsAt
-        }
     }
 
     /// Records a renewal.
-    /// - Parameter renewableFor: How long renewals can extend a near-cache entry.
-    package mutating func extend(for interest: ReplicaInterest, now: MonotonicTime, renewableFor: TimeSpan) {
-        let entryLifetime = interest.nearFor > .zero ? max(interest.nearFor, renewableFor) : .zero
-        lifetime = max(lifetime, interest.lifetime)
-        endsAt = max(endsAt, now + interest.lifetime + entryLifetime)
+    package mutating func extend(for interest: ReplicaInterest, now: MonotonicTime) {
+        endsAt = max(endsAt, now + interest.lifetime)
     }
 
     /// Advances ``checkpoint`` as far as the progress allows.
@@ -62,7 +52,7 @@ package struct ReplicaSubscription: Sendable {
         }
     }
 
-    /// Withdraws the checkpoints. The subscription remains, because the replica's near-cache entries still need invalidations.
+    /// Withdraws the checkpoints. The subscription remains, because the replica may still use its last permit.
     package mutating func suspend() {
         checkpoint = .zero
         pending = nil

@@ -16,8 +16,6 @@ package struct FoundValue: Sendable {
     package var isCacheable = true
     /// Whether the value is a stored entry that has expired. A TTL of zero alone can also mean that the value must not be stored.
     package var isExpired = false
-    /// Whether the value is this peer's own copy of a key that another peer owns.
-    package var isFromReplica = false
     /// The value's tags.
     package var tags = ValueTags.empty
 

@@ -85,13 +85,12 @@ import Testing
         }
     }
 
-    /// The owner's directory does not list this entry, because the owner has not served it.
     @Test(arguments: [CacheOptions(), .cacheOnly()]) func nearEntryOfACopyIsInvalidated(options: CacheOptions) async throws {
         try await withCluster(of: 3) { peers in
             let cluster = try await ReplicaCluster(peers, options: options)
             try await cluster.warmUp()
             try await cluster.replica.expect(cluster.key, "old")
-            #expect(cluster.replica.nearValue(cluster.key) == "old")
+            try await eventually("the entry is validated") { cluster.replica.nearValue(cluster.key) == "old" }
             #expect(cluster.remoteReadCount == 0)
             try await cluster.caches[2].set(cluster.key, "new")
             #expect(cluster.replica.nearValue(cluster.key) == nil)

@@ -62,6 +62,44 @@ import Testing
         }
     }
 
+    @Test func saveNeedsNoReadAtTheOwner() async throws {
+        try await withCluster(of: 4) { peers in
+            let stores = try await stores(peers)
+            let id = try await stores[0].logIn(0, user: "42")
+            let cache = try #require(peers[0].engine.caches["sessions"])
+            let owner = try #require(peers.firstIndex { $0.cluster.routing.isOwned(cache.descriptor.hash(SessionKeys(id).hashed)) })
+            let counters = try #require(peers[owner].engine.caches["sessions"]).statistics.counters
+            let writer = stores[(owner + 1) % stores.count]
+            try await view(id, on: stores)
+
+            let loaded = try await writer.load(id, as: Int.self)
+            let servedBefore = counters.value(.served)
+            #expect(try await writer.save(1, over: loaded) { _ in "42" } == id)
+            #expect(counters.value(.served) == servedBefore)
+            #expect(try await stores[owner].get(id) == 1)
+        }
+    }
+
+    /// Every update starts from its near-cache entry, which the others are about to replace or remove.
+    @Test func updateThatStartsFromAnOutdatedEntryIsRepeated() async throws {
+        try await withCluster(of: 4) { peers in
+            let stores = try await stores(peers)
+            for remover in stores {
+                let id = try await stores[0].logIn(0, user: "42")
+                try await view(id, on: stores)
+                async let first = stores[1].update(id, 1)
+                async let second = stores[2].update(id, 2)
+                #expect(try await [first, second] == [true, true])
+
+                try await view(id, on: stores)
+                async let update = stores[3].update(id, 3)
+                try await remover.update(id, 0, ttl: .zero)
+                _ = try await update
+                #expect(try await stores[0].entry(id) == nil)
+            }
+        }
+    }
+
     @Test func changesAndLogoutsAreVisibleOnEveryInstanceAtOnce() async throws {
         try await withCluster(of: 4) { peers in
             let stores = try await stores(peers)

@@ -39,14 +39,10 @@ import Testing
         #expect(subscription.checkpoint == .zero)
     }
 
-    @Test func subscriptionOutlastsTheNearEntriesOfAnEarlierPlacement() {
+    @Test func subscriptionLastsAsLongAsThePermit() {
         let interest = ReplicaInterest(cache: [1], fingerprint: 0, copies: 2, nearFor: .seconds(1), needsReadLease: false)
-        var old = ReplicaSubscription(placement: 1, copies: 2, slots: SlotSet())
-        old.extend(for: interest, now: MonotonicTime(milliseconds: 1_000), renewableFor: .seconds(60))
-        old.advance(toward: checkpoint(1), .complete)
-
-        let new = ReplicaSubscription(placement: 2, copies: 2, slots: SlotSet(), replacing: old)
-        #expect(new.endsAt == MonotonicTime(milliseconds: 62_000))
-        #expect(new.checkpoint == .zero)
+        var subscription = ReplicaSubscription(placement: 1, copies: 2, slots: SlotSet())
+        subscription.extend(for: interest, now: MonotonicTime(milliseconds: 1_000))
+        #expect(subscription.endsAt == MonotonicTime(milliseconds: 2_000))
     }
 }
