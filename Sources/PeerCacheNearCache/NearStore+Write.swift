@@ -219,7 +219,7 @@ extension NearStore {
         return !unlinked.isEmpty
     }
 
-    /// Like ``invalidate(hash:cache:key:upTo:)``, but for all keys with this hash. Invalidations from other peers carry only the hash.
+    /// Like ``invalidate(hash:cache:key:upTo:isReplicated:)``, but for all keys with this hash. Invalidations from other peers carry only the hash.
     /// - Returns: The number of dropped entries, which is rarely more than one.
     @discardableResult
     package func invalidate(hash: UInt64, upTo stamp: Stamp) -> Int {

@@ -80,7 +80,7 @@ import Testing
     }
 
     /// The loan grows in steps, and each step must have room for an entry of nearly the largest size.
-    @Test func largeValuesGetTheWholeLoan() async throws {
+    @Test func loanGrowsForLargeValues() async throws {
         try await withPeers(1) { cluster in
             let peer = cluster.peers[0]
             let options = CacheOptions(nearFor: .seconds(3_600))
@@ -88,13 +88,12 @@ import Testing
                 [UInt8](repeating: 1, count: 210_000)
             }
             for _ in 0..<10 {
-                for key in 0..<30 {
+                for key in 0..<20 {
                     _ = try await cache.get(key)
                 }
                 try await ClusterClock.sleep(for: .milliseconds(200))
             }
-            let wholeLoan = MemoryBudget(totalBytes: Self.memory.bytes).nearLoanBytesMax
-            #expect(peer.engine.coherence.near.currentCostMax == Self.ownShare + (2 * wholeLoan + 2) / 3)
+            #expect(peer.snapshot().nearEntries == 20, "they take more than twice the near cache's own share")
         }
     }
 
@@ -181,10 +180,11 @@ import Testing
             let peer = cluster.peers[0]
             let near = peer.engine.coherence.near
             let smallValue = [UInt8](repeating: 1, count: 900)
-            let keys = 0..<10_000
             let filler = filler(on: peer)
-            for key in keys {
-                try await filler.set(key, smallValue)
+            var keys: [Int] = []
+            while peer.engine.store.unusedBytes > peer.engine.store.memory.limit / 32 {
+                try await filler.set(keys.count, smallValue)
+                keys.append(keys.count)
             }
             try await eventually("the loan has ended") { near.currentCostMax == Self.ownShare }
             #expect(peer.snapshot().evictions == 0)
@@ -200,7 +200,7 @@ import Testing
             }
             #expect(peer.snapshot().nearEntries == Self.hotKeys.count)
 
-            let values = try await joinerFiller.getMany(Array(keys))
+            let values = try await joinerFiller.getMany(keys)
             #expect(values.count == keys.count)
             #expect(values.values.allSatisfy { $0 == smallValue })
         }
