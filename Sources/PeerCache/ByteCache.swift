@@ -248,7 +248,11 @@ package struct ByteCache: Sendable {
     /// Waits until no peer reads an older value than the key's owner has. Call this after a ``change(_:assuming:_:)`` that has kept the value.
     package func waitForReaders(of key: [UInt8]) async throws {
         let untyped = cache
-        try await PeerCacheError.converting { try await untyped.primaryBackup.waitForReaders(of: untyped.descriptor.key(key)) }
+        do {
+            try await PeerCacheError.converting { try await untyped.primaryBackup.waitForReaders(of: untyped.descriptor.key(key)) }
+        } catch let error as PeerCacheError where error.code == .indeterminate {
+            throw PeerCacheError(.peerUnreachable, "The key's owner did not respond. Nothing was changed.", underlying: error)
+        }
     }
 
     package func remove(_ key: [UInt8]) async throws {

@@ -43,7 +43,7 @@ import Testing
     }
 
     /// The successor has the removal, but does not know that the other replica lacks it.
-    @Test(arguments: [false, true]) func replicaComparesItsCopyWithANewOwnerFirst(isGraceful: Bool) async throws {
+    @Test(arguments: [false, true]) func missedRemovalHoldsAfterAChangeOfOwner(isGraceful: Bool) async throws {
         try await ServiceCluster.run { cluster in
             let reader = cluster.victim
             let owner = cluster.healthy[0]

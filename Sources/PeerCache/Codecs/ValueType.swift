@@ -30,7 +30,10 @@ package enum ValueType {
     package static func isShareable(_ value: Any) -> Bool {
         // Reflection takes almost as long as decoding, so it is done only once for the usual types.
         let id = ObjectIdentifier(type(of: value))
-        let isPlain = plainTypes.withLock { $0[id] } ?? hasPlainType(value)
+        if let isPlain = plainTypes.withLock({ $0[id] }) {
+            return isPlain || containsNoObject(value)
+        }
+        let isPlain = hasPlainType(value)
         plainTypes.withLock { $0[id] = isPlain }
         return isPlain || containsNoObject(value)
     }

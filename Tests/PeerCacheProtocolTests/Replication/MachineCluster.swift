@@ -30,6 +30,10 @@ struct MachineCluster {
     /// Calls to these peers stay in ``calls``.
     var unresponsive: Set<Int> = []
     var slotsAreEmpty = false
+    /// For each peer, the slots in which its writes to each replica may still be in flight.
+    var unverifiedWrites: [Int: [PeerID: SlotSet]] = [:]
+    /// For each peer, the slots whose copies it may read itself.
+    private(set) var syncedSlots: [SlotSet]
     private(set) var placement = Placement.empty
     private var availabilities: [[SlotAvailability]]
     private var now: Int64 = 1_000_000_000
@@ -38,6 +42,7 @@ struct MachineCluster {
         ids = (1...peers).map { PeerID(high: UInt64($0), low: UInt64($0)) }
         machines = ids.map { ReplicaMachine(me: $0) }
         availabilities = Array(repeating: Array(repeating: .owner, count: Slot.count), count: peers)
+        syncedSlots = Array(repeating: SlotSet(), count: peers)
         self.copies = copies
         for peer in 0..<peers {
             handle(.leaseStatus(.held), at: peer)
@@ -84,7 +89,11 @@ struct MachineCluster {
                 if let receiver = ids.firstIndex(of: receiverID) {
                     calls.append(Call(from: peer, to: receiver, id: id, question: request))
                 }
-            case .publishSync, .synchronize, .repeatInvalidations:
+            case .publishSync(let slot, isInSync: true):
+                syncedSlots[peer].insert(slot)
+            case .publishSync(let slot, isInSync: false):
+                syncedSlots[peer].remove(slot)
+            case .synchronize, .repeatInvalidations:
                 break
             }
         }
@@ -166,6 +175,7 @@ struct MachineCluster {
             let answer = machines[call.to].answer(
                 to: slots,
                 of: ids[call.from],
+                unverified: unverifiedWrites[call.to] ?? [:],
                 isEmpty: { [slotsAreEmpty] _ in slotsAreEmpty },
                 into: &effects
             )
