@@ -108,6 +108,8 @@ def database_restart(service: Service) -> None:
     wait_until("the feed reports the outage", lambda: service.total("databaseFailures") >= failures + 3)
     service.database.start()
     service.database.execute(f"{RAISE_PRICES} WHERE id % 2 = 1")
+    # Until all instances have learned the database's new identity, they read the rows beside the holder.
+    service.await_single_reader()
 
 
 def killed_holder(service: Service) -> None:

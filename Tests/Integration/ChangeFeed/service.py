@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -26,6 +27,8 @@ DISCARD_CHANGES = "DELETE FROM peercache_changes WHERE xmin = pg_current_xact_id
 TRANSACTION_BASE_ID = "(1::bigint << 62) + (txid_current() << 22)"
 # `FeedCursor.recentRows`.
 REMEMBERED_ROWS = 2_000
+# `FeedStandby.watchInterval`.
+STANDBY_SECONDS = 0.5
 STORE_MEBIBYTES = 16
 LOG_LINES_AFTER_FAILURE = 25
 
@@ -68,6 +71,17 @@ class Service:
         """Waits until the feed has cleared the caches of all rules, which it does once after their migration."""
         unchecked = "SELECT proname FROM pg_proc WHERE proname ~ '^peercache_' AND prosecdef EXCEPT SELECT name FROM peercache_triggers"
         wait_until("the feed has checked its triggers", lambda: not self.database.execute(unchecked))
+
+    def await_single_reader(self) -> None:
+        """Waits until only the holder has fetched rows for longer than the other instances need to notice that they must too."""
+        others = [instance for instance in self.instances if instance is not self.holder()]
+
+        def are_others_idle() -> bool:
+            fetches = [instance.status()["fetches"] for instance in others]
+            time.sleep(2 * self._check_seconds + STANDBY_SECONDS)
+            return fetches == [instance.status()["fetches"] for instance in others]
+
+        wait_until("only the holder reads the rows", are_others_idle)
 
     def add_deleted_changes(self, count: int) -> None:
         """Leaves the table as if the feed had acknowledged this many rows. It really does so with the last ones, which it remembers."""
