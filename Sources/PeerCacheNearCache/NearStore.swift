@@ -223,13 +223,13 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// - Parameters:
     ///   - now: The current time, which must be in whole milliseconds. A record rounds its expiry down to those, so an expiry within the
     ///     current millisecond could otherwise count as later than `now`, although the stored one is not.
-    ///   - newExpiry: Receives the clock reading in the entry's stamp, and its expiry. It runs under a lock, so it must not call the store.
+    ///   - newExpiry: Receives the clock reading in the entry's stamp. It runs under a lock, so it must not call the store.
     package func extend(
         hash: UInt64,
         cache: UInt16,
         key: UnsafeRawBufferPointer,
         now: MonotonicTime,
-        newExpiry: (_ clock: ClockReading, _ oldExpiry: MonotonicTime) -> MonotonicTime
+        newExpiry: (_ clock: ClockReading) -> MonotonicTime
     ) -> Bool {
         let shard = shard(of: hash)
         shard.lock.lock()
@@ -240,7 +240,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         if record.expires > now {
             return true
         }
-        let expires = min(newExpiry(record.clock, record.expires), record.deadline)
+        let expires = min(newExpiry(record.clock), record.deadline)
         guard expires > now else { return false }
         shard.table.setLifetime(NearRecord.Lifetime(epoch: record.epoch, expires: expires), at: position)
         // Every miss counts as a use, but hits take no lock. Without this, rare keys would seem as popular as the entries they displace.

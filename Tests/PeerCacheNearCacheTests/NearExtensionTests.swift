@@ -8,7 +8,7 @@ import Testing
 
     private func extend(_ key: String, now: Int64, to expiry: Int64) -> Bool {
         Array(key.utf8).withUnsafeBytes {
-            near.store.extend(hash: NearFixture.hash(key), cache: near.cache, key: $0, now: MonotonicTime(milliseconds: now)) { _, _ in
+            near.store.extend(hash: NearFixture.hash(key), cache: near.cache, key: $0, now: MonotonicTime(milliseconds: now)) { _ in
                 MonotonicTime(milliseconds: expiry)
             }
         }

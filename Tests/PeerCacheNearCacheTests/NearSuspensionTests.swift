@@ -65,7 +65,7 @@ import Testing
             near.store.markPossiblyStale(cache: near.cache)
         }
         let isExtended = entry.key.withUnsafeBytes {
-            near.store.extend(hash: entry.hash, cache: entry.cache, key: $0, now: .zero) { _, _ in .distantFuture }
+            near.store.extend(hash: entry.hash, cache: entry.cache, key: $0, now: .zero) { _ in .distantFuture }
         }
         #expect(!isExtended)
         #expect(near.get("key") == nil)

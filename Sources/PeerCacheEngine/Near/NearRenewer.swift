@@ -8,8 +8,6 @@ package final class NearRenewer: Sendable {
     private static let renewalsPerLifetime = 3
     /// A longer `nearFor` does not make renewals any rarer.
     private static let lifetimeMax = TimeSpan.milliseconds(900)
-    /// How often the owner learns that an entry under a read lease is being read.
-    private static let reportPeriod = TimeSpan.seconds(2)
 
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -34,16 +32,12 @@ package final class NearRenewer: Sendable {
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
         var needsConfirmation = false
-        let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock, oldExpiry in
+        let isExtended = coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, now: now) { clock in
             needsConfirmation = owner != routing.me
             var expiry = MonotonicTime.zero
             leases.withLock { leases in
                 leases.change(owner, default: NearLease()) { lease in
-                    if !cache.usesReadLeases || Self.isReportDue(of: key, leaseEnd: oldExpiry, now: now) {
-                        lease.recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
-                    } else {
-                        lease.addCredit(now: now)
-                    }
+                    lease.recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
                     if cache.usesReadLeases {
                         lease.wantReadLease()
                         expiry = lease.readLeaseEnd
@@ -61,16 +55,6 @@ package final class NearRenewer: Sendable {
             renewIfDue(at: owner, now: now)
         }
         return isExtended
-    }
-
-    /// A read lease is short, so a hot entry is extended several times a second. Only its first extension in each period is reported.
-    /// - Parameter leaseEnd: The end of the lease under which the entry was last extended.
-    private static func isReportDue(of key: KeyView, leaseEnd: MonotonicTime, now: MonotonicTime) -> Bool {
-        let periodMilliseconds = reportPeriod.milliseconds
-        // The periods of different keys begin at different times, so that the reports are spread over all renewals.
-        let origin = MonotonicTime.zero - .milliseconds(Int64(key.hash % UInt64(periodMilliseconds)))
-        let lastExtension = leaseEnd - NearLease.readLeaseMax
-        return (lastExtension - origin).milliseconds / periodMilliseconds != (now - origin).milliseconds / periodMilliseconds
     }
 
     /// Returns the checkpoint of a valid permit to read this peer's own copies, or `nil` if there is none.
