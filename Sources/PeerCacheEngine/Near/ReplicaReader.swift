@@ -9,7 +9,7 @@ package final class ReplicaReader: Sendable {
     private let nearCache: NearEntries
     /// What ordinary reads ask the owners for, or `nil` if they do not use copies.
     private let configuredInterest: ReplicaInterest?
-    /// The same for reads that must see all writes.
+    /// What the Redis port's reads ask the owners for, or `nil` if they do not use copies. Those reads must see all writes.
     private let allWritesInterest: ReplicaInterest?
 
     init(services: PeerServices, local: LocalLayer) {

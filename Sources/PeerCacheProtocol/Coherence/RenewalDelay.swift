@@ -7,7 +7,7 @@ package import PeerCacheCore
 package struct RenewalDelay: Sendable {
     /// Smaller variations do not count as delays.
     private static let toleranceMilliseconds: Int64 = 50
-    /// A delay that lasts this long becomes the usual one. The reader's clock may have stood still.
+    /// A delay that lasts this long becomes the new baseline, because the reader's host may have been suspended.
     private static let baselineLifetime = TimeSpan.seconds(2)
 
     /// The difference between the two peers' clocks in the last punctual renewal, and when that renewal arrived.

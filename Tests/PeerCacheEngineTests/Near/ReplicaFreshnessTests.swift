@@ -66,7 +66,7 @@ import Testing
         }
     }
 
-    /// A large value can arrive long after its invalidation. The write's first steps stand in for it here.
+    /// A large value can arrive long after its invalidation. This test simulates that by starting a write without sending it.
     @Test func copyIsNotReadWhileAWriteIsInFlight() async throws {
         try await withCluster(of: 2) { peers in
             let cluster = try await ReplicaCluster(peers, options: CacheOptions())
