@@ -191,8 +191,12 @@ extension GossipMachine {
             applyDeathReport(report)
         } else if suspicion.successor != nil {
             declareDead(member, cause: .replaced)
-        } else {
+        } else if let lastMessageAt, lastMessageAt > suspicion.startedAt {
             declareDead(member, cause: .silent)
+        } else {
+            // This peer has heard nobody, so it may be able to send but not to receive. A healthy member would then get the report, and
+            // distrust its data. If contact returns, a full sync delivers the report, as it does after a partition.
+            put(Member(member.record, status: .dead, cause: .silent, since: now.reading), over: member)
         }
     }
 

@@ -89,6 +89,21 @@ import PeerCacheTestTraits
         #expect(challenges == 12, "8 pushes and 4 more before the member is declared dead")
     }
 
+    /// The peer may be unable to receive, and the report would make a healthy member distrust its data.
+    @Test(arguments: [false, true]) func deathIsReportedOnlyIfAnotherMemberWasHeard(hearsMember: Bool) throws {
+        let (bench, _) = try bench([3, 7])
+        var reports: [MemberUpdate] = []
+        for _ in 0..<6_000 {
+            let effects = bench.advance(by: .milliseconds(10), answering: hearsMember ? [3] : [])
+            for id in effects.dialIDs {
+                _ = bench.handle(.connection(id, .timedOut))
+            }
+            reports += (effects.claims(3) + effects.claims(7)).filter { $0.status == .dead }
+        }
+        #expect(bench.status(7) == .dead)
+        #expect(reports.isEmpty != hearsMember)
+    }
+
     @Test func suspectThatAnswersFinalChallengeSurvives() throws {
         let (bench, connections) = try bench([3, 7])
         var events: [MembershipEvent] = []

@@ -69,13 +69,7 @@ final class RateLimits: Workload {
             }
             return isNearFault || !history.isUndisturbed(call)
         }
-        let start = calls[0].start
-        let end = calls[calls.count - 1].end
-        // An instance that hears nothing can have a key's other replica declared dead too (`failures.md, "Known limits"`).
-        let mayLoseBothReplicas = history.faults.contains { fault in
-            fault.kind == .oneWayPartition && !fault.isBrief && fault.start <= end && start <= fault.settledAt
-        }
-        if isDisturbed || mayLoseBothReplicas || history.mayLoseData(from: start, to: end, copies: Self.copies) {
+        if isDisturbed || history.mayLoseData(from: calls[0].start, to: calls[calls.count - 1].end, copies: Self.copies) {
             return 0...Self.limit * (history.lifetimes.count + 1)
         }
         return min(Self.limit, calls.count)...Self.limit
