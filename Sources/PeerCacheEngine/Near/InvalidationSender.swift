@@ -85,7 +85,7 @@ final class InvalidationSender: Sendable {
     /// Returns how much later than usual a reader's request for a read lease has arrived.
     func measureDelay(of renewal: NearRenewal, from peer: PeerID, at now: MonotonicTime) -> TimeSpan {
         let delay = state.withLock { state in
-            state.readers.change(peer) { $0.renewalDelay.measure(sentAt: renewal.sentAtMilliseconds, now: now) }
+            state.readers.change(peer) { $0.renewalDelay.measure(sentAt: renewal.sentAt, now: now) }
         }
         return delay ?? .zero
     }

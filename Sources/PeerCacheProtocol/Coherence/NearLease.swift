@@ -124,8 +124,8 @@ package struct NearLease: Sendable {
     package mutating func beginRenewal(
         now: MonotonicTime,
         interval: TimeSpan,
-        placement: UInt64 = 0,
-        checkpoint: () -> Checkpoint = { .zero }
+        placement: UInt64,
+        checkpoint: () -> Checkpoint
     ) -> NearRenewal? {
         guard !isRenewalInFlight, isActive(at: now) else { return nil }
         let wantsReadLease = now < readLeaseWantedUntil
@@ -138,7 +138,7 @@ package struct NearLease: Sendable {
         var renewal = NearRenewal(position: position, reads: reads)
         renewal.wantsReadLease = wantsReadLease
         if wantsReadLease {
-            renewal.sentAtMilliseconds = (now - MonotonicTime.zero).milliseconds
+            renewal.sentAt = now.roundedDownToMilliseconds
         }
         permits.request(in: &renewal, now: now, placement: placement, checkpoint: checkpoint)
         isRenewalInFlight = true

@@ -31,8 +31,8 @@ package struct NearRenewal: Hashable, Sendable {
     package var reads: [Reads]
     /// Whether the reader uses entries that need a read lease.
     package var wantsReadLease = false
-    /// The reader's monotonic time in milliseconds, if it wants a read lease (``RenewalDelay``).
-    package var sentAtMilliseconds: Int64 = 0
+    /// The reader's time in whole milliseconds, if it wants a read lease (``RenewalDelay``).
+    package var sentAt = MonotonicTime.zero
     /// The caches that the reader wants to read from its own store.
     package var interests: [ReplicaInterest] = []
     /// The digest of the reader's placement. This and the checkpoint are set only if there are interests.
@@ -56,7 +56,7 @@ package struct NearRenewal: Hashable, Sendable {
             let reads = try caches.map(Reads.decode)
             var renewal = NearRenewal(position: message.position, reads: reads)
             renewal.wantsReadLease = message.wants_read_lease != 0
-            renewal.sentAtMilliseconds = message.sent_at_ms
+            renewal.sentAt = MonotonicTime(milliseconds: message.sent_at_ms).roundedDownToMilliseconds
             renewal.interests = try WireDecoder.elements(message.interests, message.n_interests).map(ReplicaInterest.decode)
             renewal.placement = message.placement
             renewal.checkpoint = Checkpoint(rawValue: message.checkpoint)
@@ -73,7 +73,7 @@ package struct NearRenewal: Hashable, Sendable {
             message.wants_read_lease = wantsReadLease ? 1 : 0
             (message.n_reads, message.reads) = arena.messages(reads.map { $0.encoded(in: arena) })
             (message.n_interests, message.interests) = arena.messages(interests.map { $0.encoded(in: arena) })
-            message.sent_at_ms = sentAtMilliseconds
+            message.sent_at_ms = sentAt.milliseconds
             message.placement = placement
             message.checkpoint = checkpoint.rawValue
             if let validation {

@@ -84,3 +84,10 @@ import Testing
         #expect(throws: WireError.self) { try renewal.bytes.withUnsafeBytes { try NearRenewal($0) } }
     }
 }
+
+extension NearLease {
+    /// Begins the renewal of a reader that is not a replica.
+    fileprivate mutating func beginRenewal(now: MonotonicTime, interval: TimeSpan) -> NearRenewal? {
+        beginRenewal(now: now, interval: interval, placement: 0) { .zero }
+    }
+}

@@ -7,7 +7,10 @@ import Testing
     /// Returns the delay of each renewal in milliseconds.
     private func delays(_ renewals: [(sentAt: Int64, arrivedAt: Int64)]) -> [Int64] {
         var estimator = RenewalDelay()
-        return renewals.map { estimator.measure(sentAt: $0.sentAt, now: MonotonicTime(milliseconds: $0.arrivedAt)).milliseconds }
+        return renewals.map { renewal in
+            let sentAt = MonotonicTime(milliseconds: renewal.sentAt)
+            return estimator.measure(sentAt: sentAt, now: MonotonicTime(milliseconds: renewal.arrivedAt)).milliseconds
+        }
     }
 
     @Test func onlyALateRenewalHasADelay() {
