@@ -1,12 +1,14 @@
 import PeerCache
 import PeerCacheCore
-import PeerCacheEngine
 import PeerCacheHistories
+import PeerCacheProtocol
 import PeerCacheRPC
 import PeerCacheTestRuntime
 import PeerCacheTestTraits
 import PeerCacheTransport
 import Testing
+
+@testable import PeerCacheEngine
 
 /// Directed scenarios in which a replica has missed a removal, and could read its own copy. Random histories rarely reach them.
 @Suite(.parallel) struct ReplicaFaultTests {
@@ -39,6 +41,41 @@ import Testing
             cluster.isolate([cluster.victim])
             try await cluster.healthy[1].run { try await $0.visits.removeMany(keys) }
             #expect(try await usableCopies(of: keys, on: cluster.victim).isEmpty)
+        }
+    }
+
+    /// Asks an owner for a permit, and returns whether the reader has one.
+    private func requestPermit(from owner: ServiceInstance, on reader: ServiceInstance) async throws -> Bool {
+        try await reader.run { instance in
+            let cache = try #require(instance.peer.engine.caches[instance.visits.name])
+            let interest = try #require(cache.primaryBackup.replicaReader.configuredInterest)
+            let renewer = cache.nearCache.nearRenewer
+            renewer.requestPermit(for: interest, from: owner.peer.cluster.me)
+            return renewer.checkpoint(for: interest, from: owner.peer.cluster.me, instance.peer.cluster.routing) != nil
+        }
+    }
+
+    /// The takeover of the killed instance's slots waits for the paused instance, which could still be serving them.
+    @Test func ownerGrantsNoPermitDuringATakeover() async throws {
+        try await ServiceCluster.run { cluster in
+            // Three instances must remain to confirm the crash.
+            try await cluster.startInstance(port: ServiceCluster.sparePort)
+            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            let reader = cluster.victim
+            let successor = cluster.healthy[0]
+            let paused = cluster.healthy[1]
+            cluster.kill(cluster.healthy[2])
+            paused.process.pause()
+            try await cluster.wait(atMost: .seconds(2)) { successor.peer.membersPresent.ids.count == 4 }
+            try await cluster.repeating(for: .milliseconds(1_500)) {
+                let hasPermit = try await requestPermit(from: successor, on: reader)
+                #expect(!hasPermit)
+            }
+
+            paused.process.resume()
+            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            try await cluster.repeating(for: .milliseconds(500)) { _ = try await requestPermit(from: successor, on: reader) }
+            #expect(try await requestPermit(from: successor, on: reader))
         }
     }
 

@@ -217,6 +217,22 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func replicasStopReadingCopiesThatTheOtherRegionHasInvalidated() async throws {
+        try await withRegions { regions in
+            let keys = 0..<20
+            let us = regions.caches(regions.us)
+            regions.rows.write("old", to: keys)
+            try await regions.expect(regions.us, keys, "old")
+            try await eventually("a replica reads every key") { us.replicaCopies(of: keys) == keys.map { _ in "old" } }
+
+            regions.rows.write("new", to: keys)
+            try await regions.caches(regions.eu)[0].removeMany(keys)
+            try await regions.expect(regions.us, keys, "new")
+            #expect(!us.replicaCopies(of: keys).contains("old"))
+            try await eventually("the replicas read the new values") { us.replicaCopies(of: keys) == keys.map { _ in "new" } }
+        }
+    }
+
     @Test func writeInvalidatesTheKeyInTheOtherRegion() async throws {
         try await withRegions(CacheOptions(nearFor: .zero)) { regions in
             let eu = regions.caches(regions.eu)

@@ -19,6 +19,25 @@ import PeerCacheTestTraits
         try await checkTierStore(MemoryTierStore())
     }
 
+    @Test(arguments: [false, true]) func replicasReadTheirCopiesOfValuesFromTheTier(clears: Bool) async throws {
+        let keys = 0..<20
+        try await withPeers(2, options: .cacheOnly(), hasLoader: false) { peers, caches in
+            try await caches[0].setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "old") }))
+            try await waitUntilFlushed(peers)
+        }
+        try await withPeers(2, options: .cacheOnly(), hasLoader: false) { _, caches in
+            #expect(try await caches[0].getMany(keys).count == keys.count)
+            try await eventually("a replica reads every key") { caches.replicaCopies(of: keys) == keys.map { _ in "old" } }
+            if clears {
+                try await caches[1].removeAll()
+            } else {
+                try await caches[1].removeMany(keys)
+            }
+            #expect(caches.replicaCopies(of: keys).isEmpty)
+            #expect(try await caches[0].getMany(keys).isEmpty)
+        }
+    }
+
     @Test func checkTierStoreDetectsAFaultyStore() async throws {
         final class VersionIgnoringStore: TierStore {
             let memory = Lock<[[UInt8]: [UInt8]]>([:])

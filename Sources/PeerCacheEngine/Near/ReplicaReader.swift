@@ -8,7 +8,7 @@ package final class ReplicaReader: Sendable {
     private let entries: CacheEntries
     private let nearCache: NearEntries
     /// What ordinary reads ask the owners for, or `nil` if they do not use copies.
-    private let configuredInterest: ReplicaInterest?
+    let configuredInterest: ReplicaInterest?
     /// What the Redis port's reads ask the owners for, or `nil` if they do not use copies. Those reads must see all writes.
     private let allWritesInterest: ReplicaInterest?
 

@@ -42,12 +42,8 @@ struct ReplicaCluster: Sendable {
         try await ClusterClock.sleep(for: .milliseconds(300))
     }
 
-    /// Returns what the replica would read from its own store. Unlike `get`, this adds nothing to the near cache.
     func ownCopy(of key: Int, on index: Int = 1) -> String? {
-        let untyped = caches[index].untyped
-        let hashedKey = untyped.descriptor.key(key.keyBytes)
-        let found = untyped.primaryBackup.replicaReader.read(hashedKey, freshness: .configured, untyped.cluster.routing)
-        return found.flatMap { caches[index].decode($0.bytes) }
+        caches[index].replicaCopy(of: key)
     }
 
     func isStored(_ key: Int, on index: Int) -> Bool {
