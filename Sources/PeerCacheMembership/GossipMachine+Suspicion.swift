@@ -195,8 +195,8 @@ extension GossipMachine {
             declareDead(member, cause: .silent)
         } else {
             // This peer has heard nobody, so it may be able to send but not to receive. A healthy member would then get the report, and
-            // distrust its data. If contact returns, a full sync delivers the report, as it does after a partition.
-            put(Member(member.record, status: .dead, cause: .silent, since: now.reading), over: member)
+            // distrust its data. The member gets it only when contact returns, as after a partition.
+            markDead(member, cause: .silent)
         }
     }
 
@@ -266,8 +266,12 @@ extension GossipMachine {
     // MARK: Departures
 
     mutating func declareDead(_ member: Member, cause: DeathCause) {
-        put(Member(member.record, status: .dead, cause: cause, since: now.reading), over: member)
+        markDead(member, cause: cause)
         enqueueUpdate(member.record.id, withRecord: false, urgently: true)
+    }
+
+    private mutating func markDead(_ member: Member, cause: DeathCause) {
+        put(Member(member.record, status: .dead, cause: cause, since: now.reading), over: member)
     }
 
     mutating func declareLeft(_ member: Member) {

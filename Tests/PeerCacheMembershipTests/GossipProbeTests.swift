@@ -102,6 +102,12 @@ import PeerCacheTestTraits
         }
         #expect(bench.status(7) == .dead)
         #expect(reports.isEmpty != hearsMember)
+
+        // The member may have been replaced, so it must learn of the verdict when it returns.
+        let connection = bench.accept(peer)
+        _ = bench.advance(by: .milliseconds(500))
+        let effects = bench.handle(.message(.updates(placement: 0, []), from: peer.id, on: connection))
+        #expect(effects.claims(7).contains { $0.id == peer.id && $0.status == .dead })
     }
 
     @Test func suspectThatAnswersFinalChallengeSurvives() throws {
