@@ -130,8 +130,8 @@ package struct NearLease: Sendable {
         guard !isRenewalInFlight, isActive(at: now) else { return nil }
         let wantsReadLease = now < readLeaseWantedUntil
         let interval = wantsReadLease ? min(interval, Self.readLeaseInterval) : interval
-        // A full renewal is sent early.
-        if !isFull, let sentAt, now < sentAt + interval {
+        let isUrgent = isFull || permits.hasNewInterest
+        if !isUrgent, let sentAt, now < sentAt + interval {
             return nil
         }
 

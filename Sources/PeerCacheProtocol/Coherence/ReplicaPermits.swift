@@ -22,6 +22,8 @@ package struct ReplicaPermits: Sendable {
     private var entries: [Entry] = []
     /// The interests and the placement in the renewal that is in flight.
     private var requested: (interests: [ReplicaInterest], placement: UInt64) = ([], 0)
+    /// Whether an interest has not been in any renewal yet.
+    private(set) var hasNewInterest = false
 
     /// Returns the latest permit, which may have expired.
     package func permit(for interest: ReplicaInterest) -> Permit? {
@@ -34,6 +36,7 @@ package struct ReplicaPermits: Sendable {
             entries[index].wantedUntil = time
         } else if entries.count < ReplicaInterest.countMax {
             entries.append(Entry(interest: interest, wantedUntil: time))
+            hasNewInterest = true
         }
     }
 
@@ -45,6 +48,7 @@ package struct ReplicaPermits: Sendable {
             revokeAll()
         }
         requested = (entries.map(\.interest), placement)
+        hasNewInterest = false
         guard !entries.isEmpty else { return }
         renewal.interests = requested.interests
         renewal.placement = placement

@@ -46,6 +46,17 @@ import Testing
         #expect(second == NearRenewal(position: 1))
     }
 
+    @Test func onlyANewInterestIsRequestedAtOnce() {
+        var lease = NearLease()
+        _ = renew(&lease, at: 1_000, wanting: [rows])
+        lease.finish(.confirmed(position: 1, checkpoints: [checkpoint]))
+        let early = renew(&lease, at: 1_010, wanting: [sessions])
+        #expect(early?.interests == [rows, sessions])
+        lease.finish(.failed)
+        let repeated = renew(&lease, at: 1_020, wanting: [rows, sessions])
+        #expect(repeated == nil)
+    }
+
     @Test func hotCopyIsReportedOncePerRenewal() {
         var lease = NearLease()
         for milliseconds: Int64 in [1_000, 2_000] {
