@@ -207,6 +207,9 @@ package final class CacheDescriptor: Sendable {
     /// Whether near-cache entries can outlive `nearFor`. In a strict cache they cannot, because the owner does not see every write.
     package var renewsNearEntries: Bool { usesNear && !isStrict }
 
+    /// Whether the cache was registered without types, here or on the peers that have announced it.
+    package var hasNoTypes: Bool { typeFingerprint == 0 }
+
     /// Whether the cache has replicas that could read their own copies.
     package var hasReadableCopies: Bool { copies > 1 && !isStrict }
 

@@ -21,7 +21,7 @@ package final class ReplicaReader: Sendable {
 
         let hasReplicas = cache.hasReadableCopies && cache.failure == nil && !local.cluster.isObserver
         // Changes wait for a lease only if the values are cache-only, or if they belong to the Redis port.
-        let hasLeases = cache.usesReadLeases || (cache.isUntyped && !cache.usesNear)
+        let hasLeases = cache.usesReadLeases || (cache.hasNoTypes && !cache.usesNear)
         let interest = ReplicaInterest(
             cache: cache.nameBytes,
             fingerprint: cache.typeFingerprint,

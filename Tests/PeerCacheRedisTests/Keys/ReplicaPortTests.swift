@@ -30,6 +30,29 @@ import Testing
         Issue.record("The port keeps asking the owner.")
     }
 
+    @Test func portThatIsAddedToAHostedCacheReadsItsCopies() async throws {
+        try await withPorts(2) { peers, _ in
+            let first = try RedisPort(peers[0], port: 0, databases: ["late"])
+            try await eventually("the other peer hosts the cache") { peers[1].snapshot().caches["late"] != nil }
+            let second = try RedisPort(peers[1], port: 0, databases: ["late"])
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                defer { group.cancelAll() }
+                group.addTask { try await first.run() }
+                group.addTask { try await second.run() }
+                try await eventually("the ports are listening") { first.address != nil && second.address != nil }
+                try await RespClient.connected(to: first.address) { writer in
+                    try await RespClient.connected(to: second.address) { reader in
+                        try await warmUp(writer: writer, reader: reader, on: peers[1])
+                        for key in Self.keys {
+                            try await writer.expect("SET \(key) 1", .ok)
+                            try await reader.expect("GET \(key)", .string("1"))
+                        }
+                    }
+                }
+            }
+        }
+    }
+
     private func withWarmPorts(
         _ body: (_ writer: RespClient, _ reader: RespClient, _ readerPeer: CachePeer) async throws -> Void
     ) async throws {
