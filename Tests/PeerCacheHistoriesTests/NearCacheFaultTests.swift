@@ -236,4 +236,16 @@ import Testing
             #expect(isConfirmed)
         }
     }
+
+    @Test func confirmedInvalidationWaitsForAReaderThatHasJustCrashed() async throws {
+        try await ServiceCluster.run { cluster in
+            let reader = cluster.victim
+            let caller = cluster.healthy[1]
+            let key = try await cluster.keys(in: \.rows, ownedBy: cluster.healthy[0], notStoredBy: reader)[0]
+            _ = try await reader.run { try await $0.rows.get(key) }
+            cluster.kill(reader)
+            try await cluster.wait(atMost: .seconds(1)) { caller.peer.membersPresent.ids.count == 3 }
+            try await caller.run { try await $0.rows.invalidateConfirmed(key) }
+        }
+    }
 }

@@ -143,9 +143,13 @@ extension Invalidator {
             }
             try? await ClusterClock.sleep(for: CallerOperation.convergenceDelay.duration)
         }
-        guard !removal.hasLaggingReader else {
-            return .failure(cache.unconfirmedError(because: "a sick instance may still have the old value in its near cache", in: cluster))
+        guard removal.hasLaggingReader else { return .success(removal.stamp) }
+
+        // The call has to wait for a crashed member anyway, and that may be the only reader that lags.
+        let hasWaited = try? await nearCache.coherence.outlastCrashedReaders(nearFor: cache.nearFor)
+        if hasWaited == true, ClusterClock.monotonicNow < deadline {
+            return await removeAtOwnerAndReplicas(key)
         }
-        return .success(removal.stamp)
+        return .failure(cache.unconfirmedError(because: "a sick instance may still have the old value in its near cache", in: cluster))
     }
 }
