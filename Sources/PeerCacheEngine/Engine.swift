@@ -190,6 +190,7 @@ package final class Engine: Sendable {
         store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
 
         nearLoan.tick()
+        nearRenewer.suspendLongLivedEntriesIfCutOff()
         nearValidator.tick()
         nearRenewer.tick()
         removalRetrier.tick()

@@ -237,6 +237,33 @@ import Testing
         }
     }
 
+    /// The others declare the reader dead, and forget it long before its entries expire.
+    @Test(arguments: [LinkCondition.rejecting, .dropping]) func confirmedInvalidationCoversALongNearFor(link: LinkCondition) async throws {
+        @Sendable func catalog(on instance: ServiceInstance) -> Cache<Int, Int> {
+            instance.peer.cache("catalog", key: Int.self, value: Int.self, options: CacheOptions(nearFor: .minutes(10)))
+        }
+        try await ServiceCluster.run { cluster in
+            let keys = Array(0..<20)
+            let reader = cluster.victim
+            let caller = cluster.healthy[0]
+            try await caller.run { try await catalog(on: $0).setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, 0) })) }
+            try await cluster.repeating(for: .seconds(1)) { _ = try await reader.run { try await catalog(on: $0).getMany(keys) } }
+            try #require(try await reader.run { keys.compactMap(catalog(on: $0).peek) }.count == keys.count)
+
+            cluster.isolate([reader], link)
+            try await cluster.wait(atMost: .seconds(20)) { caller.peer.membersPresent.ids.count == 3 }
+            var isConfirmed = false
+            try await cluster.repeating(for: .seconds(3)) {
+                let attempt = await caller.start { try await catalog(on: $0).invalidateConfirmed(keys[0]) }.result
+                guard case .success = attempt else { return }
+                isConfirmed = true
+                let nearValues = try await reader.run { keys.compactMap(catalog(on: $0).peek) }
+                #expect(nearValues.isEmpty)
+            }
+            #expect(isConfirmed)
+        }
+    }
+
     @Test func confirmedInvalidationWaitsForAReaderThatHasJustCrashed() async throws {
         try await ServiceCluster.run { cluster in
             let reader = cluster.victim

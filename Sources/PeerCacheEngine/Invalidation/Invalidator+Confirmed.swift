@@ -124,7 +124,7 @@ extension Invalidator {
         let deadline = cluster.makeDeadline().time
         let removal: AcknowledgedRemoval
         do {
-            removal = try await removeAtOwner(key, waiting: .unlessSlow())
+            removal = try await removeAtOwnerAndReaders(key, until: deadline)
         } catch {
             let stamp = cluster.makeStamp(above: .zero)
             nearCache.dropNear(key, below: stamp)
@@ -143,13 +143,20 @@ extension Invalidator {
             }
             try? await ClusterClock.sleep(for: CallerOperation.convergenceDelay.duration)
         }
-        guard removal.hasLaggingReader else { return .success(removal.stamp) }
-
-        // The call has to wait for a crashed member anyway, and that may be the only reader that lags.
-        let hasWaited = try? await nearCache.coherence.outlastCrashedReaders(nearFor: cache.nearFor)
-        if hasWaited == true, ClusterClock.monotonicNow < deadline {
-            return await removeAtOwnerAndReplicas(key)
+        guard !removal.hasLaggingReader else {
+            return .failure(cache.unconfirmedError(because: "a sick instance may still have the old value in its near cache", in: cluster))
         }
-        return .failure(cache.unconfirmedError(because: "a sick instance may still have the old value in its near cache", in: cluster))
+        return .success(removal.stamp)
+    }
+
+    /// Repeats a removal while a reader lags although all members respond. Such a reader has usually died, and is forgotten within a second.
+    private func removeAtOwnerAndReaders(_ key: HashedKey, until deadline: MonotonicTime) async throws -> AcknowledgedRemoval {
+        while true {
+            let removal = try await removeAtOwner(key, waiting: .unlessSlow())
+            guard removal.hasLaggingReader, ClusterClock.monotonicNow < deadline else { return removal }
+            let areAnswering = cluster.routing.reachableMembers.allSatisfy { cluster.health[$0].isAnswering }
+            guard areAnswering else { return removal }
+            try await ClusterClock.sleep(for: ClusterClock.tickInterval.duration)
+        }
     }
 }

@@ -256,15 +256,13 @@ package final class NearCoherence: Sendable {
         lastCrashAt.store(ClusterClock.monotonicNow, ordering: .releasing)
     }
 
-    /// Waits until a member that seemed to crash can no longer use its entries. A new owner knows nothing of such a reader.
-    /// - Returns: Whether there was such a member.
-    @discardableResult
-    func outlastCrashedReaders(nearFor: TimeSpan) async throws -> Bool {
+    /// Waits until a member that seemed to crash can no longer use its entries. No owner keeps track of such a reader.
+    func outlastCrashedReaders(nearFor: TimeSpan) async throws {
         let end = lastCrashAt.load(ordering: .acquiring) + min(nearFor, InvalidationSender.departedReaderLifetime)
         let now = ClusterClock.monotonicNow
-        guard now < end else { return false }
-        try await ClusterClock.sleep(for: (end - now).duration)
-        return true
+        if now < end {
+            try await ClusterClock.sleep(for: (end - now).duration)
+        }
     }
 
     /// Handles a broken connection, on which invalidations may have been lost in either direction.

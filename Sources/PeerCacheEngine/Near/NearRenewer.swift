@@ -124,6 +124,16 @@ package final class NearRenewer: Sendable {
         return renewal.flatMap(\.self)
     }
 
+    /// Suspends the entries that could outlive the owners' memory of this peer, because they may be about to declare it dead.
+    func suspendLongLivedEntriesIfCutOff() {
+        guard replicator.lease.isOutOfContact else { return }
+        for cache in caches.all where cache.descriptor.renewsNearEntries {
+            if cache.descriptor.nearFor > InvalidationSender.departedReaderLifetime {
+                coherence.near.markPossiblyStale(cache: cache.descriptor.index.value)
+            }
+        }
+    }
+
     /// Sends the renewals that are due. Called every 100 ms.
     func tick() {
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds

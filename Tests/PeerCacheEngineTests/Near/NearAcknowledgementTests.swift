@@ -149,10 +149,22 @@ import Testing
         }
     }
 
+    @Test func confirmedInvalidationWaitsForAReaderThatOnlyTheOwnerCannotReach() async throws {
+        try await withCluster(of: 4) { peers in
+            let near = try await NearCluster(peers, options: CacheOptions())
+            try near.setLink(isBlocked: true)
+            try #require(near.reader.nearValue(near.key) == "old")
+            try await near.caches[1].invalidateConfirmed(near.key)
+            #expect(near.reader.nearValue(near.key) == nil)
+            try near.setLink(isBlocked: false)
+        }
+    }
+
     @Test(arguments: [0, 1]) func confirmedInvalidationThrowsWhileASickReaderMayServeTheOldValue(caller: Int) async throws {
         try await withCluster(of: 4) { peers in
             let near = try await NearCluster(peers, options: CacheOptions())
             try near.setLink(isBlocked: true)
+            try peers[1].setLink(to: peers[2], isBlocked: true)
             for _ in 0..<2 {
                 await #expect(throws: PeerCacheError.self) { try await near.caches[caller].invalidateConfirmed(near.key) }
             }
@@ -161,6 +173,7 @@ import Testing
             try await eventually("the invalidation is confirmed") { (try? await near.caches[caller].invalidateConfirmed(near.key)) != nil }
             #expect(near.reader.nearValue(near.key) == nil)
             try near.setLink(isBlocked: false)
+            try peers[1].setLink(to: peers[2], isBlocked: false)
         }
     }
 
