@@ -8,6 +8,9 @@ package final class NearRenewer: Sendable {
     private static let renewalsPerLifetime = 3
     /// A longer `nearFor` does not make renewals any rarer.
     private static let lifetimeMax = TimeSpan.milliseconds(900)
+    /// An entry under a read lease is extended by at most this much. Its value cannot be loaded again, so the owner must hear of its reads
+    /// before a burst of writes evicts it.
+    private static let leasedExtensionMax = TimeSpan.milliseconds(200)
 
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -47,8 +50,10 @@ package final class NearRenewer: Sendable {
                 }
             }
             // An owner invalidates its own entries directly, so it needs no confirmation as long as it is certain to be the owner.
-            guard owner == routing.me, replicator.acceptsWrites(key.hash) else { return expiry }
-            return cache.usesReadLeases ? min(now + cache.nearFor, replicator.lease.endOfWrites) : now + cache.nearFor
+            if owner == routing.me, replicator.acceptsWrites(key.hash) {
+                expiry = cache.usesReadLeases ? replicator.lease.endOfWrites : now + cache.nearFor
+            }
+            return cache.usesReadLeases ? min(expiry, now + Self.leasedExtensionMax) : expiry
         }
         // Until a renewal is confirmed, all expired entries from this owner are misses, so do not wait for the next tick.
         if !isExtended, needsConfirmation {
