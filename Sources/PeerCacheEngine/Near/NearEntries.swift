@@ -9,9 +9,6 @@ package final class NearEntries: Sendable {
     let nearRenewer: NearRenewer
     private let validator: NearValidator
 
-    /// Whether this peer has wanted to read its own copies of a cache that has no near cache.
-    private let readsReplica = Atomic(false)
-
     package let decodedSize = DecodedSize()
     let sampler: NearSampler
 
@@ -118,14 +115,7 @@ package final class NearEntries: Sendable {
     }
 
     /// Whether reads can be answered by this peer although another one owns the key.
-    private var hasLocalReads: Bool { cache.usesNear || readsReplica.load(ordering: .acquiring) }
-
-    /// Call this before asking for a permit to read this peer's own copies.
-    func noteReplicaRead() {
-        if !hasLocalReads {
-            readsReplica.store(true, ordering: .releasing)
-        }
-    }
+    private var hasLocalReads: Bool { cache.usesNear || nearRenewer.readsCopiesWithoutNearCache }
 
     /// Returns the stamp for invalidating near-cache entries after a write. Entries with a lower stamp are dropped. This is normally the
     /// write's own stamp. In a versioned cache, however, the replaced entry can have a higher stamp than the write. The eviction watermark

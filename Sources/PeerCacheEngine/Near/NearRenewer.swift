@@ -19,6 +19,7 @@ package final class NearRenewer: Sendable {
     private let server: NearRenewalServer
     private let leases = Lock(SortedMap<PeerID, NearLease>())
     private let handledSuspensions: Atomic<TimeSpan>
+    private let hasWantedCopiesWithoutNearCache = Atomic(false)
 
     init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, replicator: Replicator, server: NearRenewalServer) {
         self.cluster = cluster
@@ -69,7 +70,13 @@ package final class NearRenewer: Sendable {
         return permit.checkpoint
     }
 
+    /// Whether a cache without a near cache has ever asked for a permit. A permit outlives the registration that has asked for it.
+    var readsCopiesWithoutNearCache: Bool { hasWantedCopiesWithoutNearCache.load(ordering: .acquiring) }
+
     func requestPermit(for interest: ReplicaInterest, from owner: PeerID) {
+        if interest.nearFor == .zero {
+            hasWantedCopiesWithoutNearCache.store(true, ordering: .releasing)
+        }
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds
         leases.withLock { leases in
             leases.change(owner, default: NearLease()) { lease in
@@ -131,7 +138,7 @@ package final class NearRenewer: Sendable {
 
     /// Suspends the entries that could outlive the owners' memory of this peer, because they may be about to declare it dead.
     func suspendLongLivedEntriesIfCutOff() {
-        guard replicator.lease.isOutOfContact else { return }
+        guard !cluster.isObserver, replicator.lease.isOutOfContact else { return }
         for cache in caches.all where cache.descriptor.renewsNearEntries {
             if cache.descriptor.nearFor > InvalidationSender.departedReaderLifetime {
                 coherence.near.markPossiblyStale(cache: cache.descriptor.index.value)

@@ -74,7 +74,6 @@ package final class ReplicaReader: Sendable {
     /// A permit makes changes wait for this peer, so it is requested only if it would have saved a request.
     private func requestPermit(for interest: ReplicaInterest, from owner: PeerID, ifStoring key: HashedKey) {
         guard isInSync(key.slot), key.withView(entries.storedInfo)?.isTombstone == false else { return }
-        nearCache.noteReplicaRead()
         nearCache.nearRenewer.requestPermit(for: interest, from: owner)
     }
 
