@@ -253,7 +253,7 @@ import Testing
             cluster.isolate([reader], link)
             try await cluster.wait(atMost: .seconds(20)) { caller.peer.membersPresent.ids.count == 3 }
             var isConfirmed = false
-            try await cluster.repeating(for: .seconds(3)) {
+            try await cluster.repeating(for: .seconds(10)) {
                 let attempt = await caller.start { try await catalog(on: $0).invalidateConfirmed(keys[0]) }.result
                 guard case .success = attempt else { return }
                 isConfirmed = true

@@ -7,6 +7,9 @@ extension Invalidator {
     package typealias KeyFailures = [[UInt8]: any Error]
 
     private static let concurrentKeysMax = 128
+    private static let readerRetryDelay = ClusterClock.tickInterval
+    /// An owner forgets a dead reader at the first tick after that reader's lifetime.
+    private static let readerWaitMax = InvalidationSender.departedReaderLifetime + ClusterClock.tickInterval
 
     /// Invalidates keys, and returns those that are not confirmed. It throws if none is confirmed for a reason that all keys share.
     package func invalidateConfirmed(keys: Set<[UInt8]>) async throws -> KeyFailures {
@@ -89,12 +92,14 @@ extension Invalidator {
     private func removeConfirmed(_ keys: [HashedKey]) async throws -> KeyFailures {
         let placement = cluster.routing.digest
         let deadline = cluster.batchDeadline(keyCount: keys.count)
+        // All keys share this wait, and the last repetition must start before the deadline.
+        let readerDeadline = min(ClusterClock.monotonicNow + Self.readerWaitMax, deadline - Self.readerRetryDelay)
         var removals: [Outbox.Change] = []
         var failures = KeyFailures()
         try await withThrowingTaskGroup(of: (HashedKey, Result<Stamp, any Error>).self) { group in
             var waiting = keys.dropFirst(Self.concurrentKeysMax)
             for key in keys.prefix(Self.concurrentKeysMax) {
-                group.addTask { (key, await self.removeConfirmed(key, until: deadline)) }
+                group.addTask { (key, await self.removeConfirmed(key, until: deadline, readerDeadline: readerDeadline)) }
             }
             while let (key, result) = try await group.next() {
                 try Task.checkCancellation()
@@ -105,7 +110,7 @@ extension Invalidator {
                     failures[key.bytes] = error
                 }
                 if let next = waiting.popFirst() {
-                    group.addTask { (next, await self.removeConfirmed(next, until: deadline)) }
+                    group.addTask { (next, await self.removeConfirmed(next, until: deadline, readerDeadline: readerDeadline)) }
                 }
             }
         }
@@ -114,17 +119,21 @@ extension Invalidator {
     }
 
     /// A key that starts after the deadline still gets one attempt.
-    private func removeConfirmed(_ key: HashedKey, until deadline: MonotonicTime) async -> Result<Stamp, any Error> {
-        await Deadline.limit(to: deadline) { await removeAtOwnerAndReplicas(key) }
+    private func removeConfirmed(
+        _ key: HashedKey,
+        until deadline: MonotonicTime,
+        readerDeadline: MonotonicTime
+    ) async -> Result<Stamp, any Error> {
+        await Deadline.limit(to: deadline) { await removeAtOwnerAndReplicas(key, readerDeadline: readerDeadline) }
     }
 
-    private func removeAtOwnerAndReplicas(_ key: HashedKey) async -> Result<Stamp, any Error> {
+    private func removeAtOwnerAndReplicas(_ key: HashedKey, readerDeadline: MonotonicTime) async -> Result<Stamp, any Error> {
         statistics.counters.add(.removes)
         replicator.invalidationLog.record(.key(OwnedKey(key, of: cache)))
         let deadline = cluster.makeDeadline().time
         let removal: AcknowledgedRemoval
         do {
-            removal = try await removeAtOwnerAndReaders(key, until: deadline)
+            removal = try await removeAtOwnerAndReaders(key, until: readerDeadline)
         } catch {
             let stamp = cluster.makeStamp(above: .zero)
             nearCache.dropNear(key, below: stamp)
@@ -156,7 +165,7 @@ extension Invalidator {
             guard removal.hasLaggingReader, ClusterClock.monotonicNow < deadline else { return removal }
             let areAnswering = cluster.routing.reachableMembers.allSatisfy { cluster.health[$0].isAnswering }
             guard areAnswering else { return removal }
-            try await ClusterClock.sleep(for: ClusterClock.tickInterval.duration)
+            try await ClusterClock.sleep(for: Self.readerRetryDelay.duration)
         }
     }
 }
