@@ -100,8 +100,9 @@ package struct ByteCache: Sendable {
     }
 
     /// Returns the values in the order of `keys`, with nil for a miss. Each owner is sent one request for every 1,024 of its keys.
-    /// - Parameter admit: Limits the memory of the values that are read one by one, which include all large ones. It is called with 0
-    ///   before each such read, and with the value's size after it. If it returns false, the key is reported as a miss.
+    /// - Parameter admit: Limits the memory of the values that are read one by one, which include all large ones. Before each such
+    ///   read, it is called with the size of this peer's copy, or 0. Afterwards, it is called with the rest of the value's size. If it returns
+    ///   false, the key is reported as a miss.
     package func getMany(
         _ keys: [[UInt8]],
         freshness: ReadIntent.Freshness = .configured,
@@ -153,9 +154,13 @@ package struct ByteCache: Sendable {
         let unresolvedKeys = unresolved.map { position in Array(list.bytes[list[position]]) }
         let results = try await Deadline.limit(to: deadline) {
             try await ConcurrentLoads(of: untyped.descriptor).read(unresolvedKeys) { key -> ByteBuffer? in
-                guard admit?(0) != false else { return nil }
-                let value = try await untyped.client.read(untyped.descriptor.key(key), intent: intent)?.bytes
-                guard admit?(value?.readableBytes ?? 0) != false else { return nil }
+                let key = untyped.descriptor.key(key)
+                // Copying values only to drop them would keep the threads busy, while values from other peers pile up uncounted.
+                let storedBytes = key.withView(untyped.entries.storedInfo)?.valueBytes ?? 0
+                guard admit?(storedBytes) != false else { return nil }
+                guard let value = try await untyped.client.read(key, intent: intent)?.bytes else { return nil }
+                let furtherBytes = max(0, value.readableBytes - storedBytes)
+                guard admit?(furtherBytes) != false else { return nil }
                 return value
             }
         }

@@ -69,6 +69,26 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func largeValuesOfThisPeerNeedAdmissionBeforeTheyAreCopied() async throws {
+        try await withCluster(of: 1) { peers in
+            let cache = ByteCache(peers[0], "c")
+            let small = ByteBuffer(string: "small")
+            let large = ByteBuffer(repeating: 1, count: WireLimits.chunkBytes + 1)
+            try await cache.set(key(1), small, ttl: nil)
+            try await cache.set(key(2), large, ttl: nil)
+
+            let admitted = try await cache.getMany([key(1), key(2)]) { _ in true }
+            #expect(admitted == [small, large])
+            let requestedSizes = Lock<[Int]>([])
+            let refused = try await cache.getMany([key(1), key(2)]) { bytes in
+                requestedSizes.withLock { $0.append(bytes) }
+                return false
+            }
+            #expect(requestedSizes.withLock { $0 } == [large.readableBytes])
+            #expect(refused.map { $0?.readableBytes } == [small.readableBytes, nil])
+        }
+    }
+
     @Test func laterTypedRegistrationSuppliesTypesOptionsAndLoader() async throws {
         try await withCluster(of: 1) { peers in
             let plain = ByteCache(peers[0], "c")

@@ -1,5 +1,7 @@
 /// Batch reads. Keys that this peer stores are read locally, and the rest are requested from their owners. A member that can
 /// load leaves the misses unresolved, so that they are all read individually at the same time.
+///
+/// Large values always stay unresolved, wherever they are stored, so that the caller can limit how many of them it holds.
 extension PrimaryBackupCache {
     /// The state of one call of `readMany`.
     private struct BatchRead {
@@ -91,7 +93,6 @@ extension PrimaryBackupCache {
     private func readFromReplica(_ index: Int, into read: inout BatchRead, _ routing: Routing) -> Bool {
         guard replicator.isInSync(Slot(hash: read.keys.hashes[index])) else { return false }
         let key = read.keys.key(index)
-        // Large values are read individually, so that they are not held while waiting for other peers.
         guard let found = replicaReader.read(key, freshness: read.intent.freshness, sizes: .small, routing) else { return false }
         statistics.counters.add(.ownHits)
         if let tokens = read.tokens {
@@ -114,9 +115,8 @@ extension PrimaryBackupCache {
                 store.prefetch(hashes[offset...].prefix(ByteStore.prefetchBatchSize))
             }
             let key = keys.key(index)
-            guard case .found(let found) = keyOwner.read(key.hash, routing, lookUp: { keyOwner.storedValue(key) }) else { continue }
-            // Do not hold a large value while waiting for other peers. Like theirs, it is read individually afterwards.
-            guard read.requests.isEmpty || found.bytes.readableBytes <= WireLimits.chunkBytes else { continue }
+            let outcome = keyOwner.read(key.hash, routing) { keyOwner.storedValue(key, sizes: .small) }
+            guard case .found(let found) = outcome else { continue }
             hitCount += 1
             if let tokens = read.tokens {
                 read.results[index] = .cacheable(BatchValue(found, key, tokens[index]))

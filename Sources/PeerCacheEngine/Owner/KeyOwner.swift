@@ -81,8 +81,8 @@ package final class KeyOwner: Sendable {
         return cache.classification.requiresTier ? .tierUnavailable : nil
     }
 
-    package func storedValue(_ key: HashedKey) -> FoundValue? {
-        guard let found = entries.storedValue(key) else { return nil }
+    package func storedValue(_ key: HashedKey, sizes: CacheEntries.Sizes = .all) -> FoundValue? {
+        guard let found = entries.storedValue(key, sizes: sizes) else { return nil }
         keyLoader.refreshIfDue(key, found)
         return found
     }
