@@ -45,6 +45,7 @@ struct ClusterRemoval: Sendable {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty {
             throw KeyRouter(cluster: cluster).noOwnerError
         }
+        let startedAt = ClusterClock.monotonicNow
         let hasAllClocks = await readClocks()
         var rounds = RemovalRounds(stamp: cluster.makeStamp(above: .zero), hasAllClocks: hasAllClocks)
         while true {
@@ -73,6 +74,7 @@ struct ClusterRemoval: Sendable {
             }
             try Task.checkCancellation()
             try checkHealth(of: attempt.members.filter { rounds.isWaiting(for: $0.id) })
+            try checkOutlook(since: startedAt)
             let retryAt = ClusterClock.monotonicNow + CallerOperation.convergenceDelay
             guard retryAt < deadline else {
                 throw EngineError(
@@ -92,6 +94,16 @@ struct ClusterRemoval: Sendable {
         throw EngineError(
             .indeterminate,
             "Cache \"\(cache.name)\": the removal is not confirmed, because a member is not answering (\(cluster.describe(sick.id)))."
+        )
+    }
+
+    /// Throws if the caller has a fallback, and a fault has kept the members from agreeing on the placement for too long.
+    private func checkOutlook(since start: MonotonicTime) throws {
+        guard policy.hasFallback, cluster.health.outlook(for: nil) != .normal else { return }
+        guard ClusterClock.monotonicNow - start >= CallerOperation.fallbackDelay else { return }
+        throw EngineError(
+            .indeterminate,
+            "Cache \"\(cache.name)\": the removal is not confirmed, because the members do not agree on who is alive. Retry the call."
         )
     }
 
