@@ -113,8 +113,7 @@ import Testing
 
     @Test func successorOutlastsAReaderThatHasMissedTheHandoff() async throws {
         try await ServiceCluster.run { cluster in
-            try await cluster.startInstance(port: ServiceCluster.sparePort)
-            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            try await cluster.addFifthInstance()
             let reader = cluster.victim
             let leaver = cluster.healthy[2]
             let keys = try await cluster.keys(in: \.visits, ownedBy: leaver, notStoredBy: reader)
@@ -141,8 +140,7 @@ import Testing
 
     @Test func confirmedInvalidationCoversAReaderThatHasMissedTheHandoff() async throws {
         try await ServiceCluster.run { cluster in
-            try await cluster.startInstance(port: ServiceCluster.sparePort)
-            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            try await cluster.addFifthInstance()
             let reader = cluster.victim
             let leaver = cluster.healthy[2]
             let keys = try await cluster.keys(in: \.rows, ownedBy: leaver, notStoredBy: reader)
@@ -165,8 +163,7 @@ import Testing
     /// The majority takes the owner and its reader for crashed, so it replaces the owner as early as it ever can.
     @Test(arguments: 0..<4) func leaseEndsBeforeTheOwnerIsReplaced(phase: Int) async throws {
         try await ServiceCluster.run { cluster in
-            let spare = try await cluster.startInstance(port: ServiceCluster.sparePort)
-            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            let spare = try await cluster.addFifthInstance()
             let reader = cluster.victim
             let key = try await cluster.keys(in: \.visits, ownedBy: spare, notStoredBy: reader)[0]
             try await cluster.lease([key], to: reader)
@@ -264,15 +261,53 @@ import Testing
         }
     }
 
+    // MARK: A reader that has just crashed
+
+    /// Kills a reader of a row, and starts a confirmed invalidation of that row, which is still waiting when this returns.
+    private func startInvalidationAfterCrash(in cluster: ServiceCluster, on caller: ServiceInstance) async throws -> Task<Void, any Error> {
+        let reader = cluster.victim
+        let key = try await cluster.keys(in: \.rows, ownedBy: cluster.healthy[0], notStoredBy: reader)[0]
+        _ = try await reader.run { try await $0.rows.get(key) }
+        cluster.kill(reader)
+        try await cluster.wait(atMost: .seconds(1)) { caller.peer.membersPresent.ids.count == 3 }
+
+        let hasEnded = Lock(false)
+        let invalidation = caller.start { instance in
+            defer { hasEnded.withLock { $0 = true } }
+            try await instance.rows.invalidateConfirmed(key)
+        }
+        try await ClusterClock.sleep(for: .milliseconds(50))
+        try #require(!hasEnded.withLock { $0 })
+        return invalidation
+    }
+
     @Test func confirmedInvalidationWaitsForAReaderThatHasJustCrashed() async throws {
         try await ServiceCluster.run { cluster in
-            let reader = cluster.victim
+            let invalidation = try await startInvalidationAfterCrash(in: cluster, on: cluster.healthy[1])
+            try await invalidation.value
+        }
+    }
+
+    @Test func cancellationEndsTheWaitForACrashedReader() async throws {
+        try await ServiceCluster.run { cluster in
+            let invalidation = try await startInvalidationAfterCrash(in: cluster, on: cluster.healthy[1])
+            invalidation.cancel()
+            let duration = await cluster.duration {
+                await #expect(throws: CancellationError.self) { try await invalidation.value }
+            }
+            #expect(duration < .milliseconds(50))
+        }
+    }
+
+    @Test func waitForACrashedReaderDoesNotOutlastItsLimitDuringShutdown() async throws {
+        try await ServiceCluster.run { cluster in
             let caller = cluster.healthy[1]
-            let key = try await cluster.keys(in: \.rows, ownedBy: cluster.healthy[0], notStoredBy: reader)[0]
-            _ = try await reader.run { try await $0.rows.get(key) }
-            cluster.kill(reader)
-            try await cluster.wait(atMost: .seconds(1)) { caller.peer.membersPresent.ids.count == 3 }
-            try await caller.run { try await $0.rows.invalidateConfirmed(key) }
+            let invalidation = try await startInvalidationAfterCrash(in: cluster, on: caller)
+            let stop = caller.start { await $0.peer.stop() }
+            let duration = await cluster.duration { _ = await invalidation.result }
+            #expect(duration < .milliseconds(1_200))
+            try await stop.value
+            cluster.kill(caller)
         }
     }
 }

@@ -59,8 +59,7 @@ import Testing
     @Test func ownerGrantsNoPermitDuringATakeover() async throws {
         try await ServiceCluster.run { cluster in
             // Three instances must remain to confirm the crash.
-            try await cluster.startInstance(port: ServiceCluster.sparePort)
-            try await cluster.wait(atMost: .seconds(20)) { cluster.isRecovered }
+            try await cluster.addFifthInstance()
             let reader = cluster.victim
             let successor = cluster.healthy[0]
             let paused = cluster.healthy[1]

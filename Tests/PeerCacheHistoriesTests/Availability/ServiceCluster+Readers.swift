@@ -50,6 +50,14 @@ extension ServiceCluster {
         try await body()
         return (ClusterClock.monotonicNow - start).duration
     }
+
+    /// Starts another instance, and waits until it has received its values.
+    @discardableResult
+    func addFifthInstance() async throws -> ServiceInstance {
+        let instance = try await startInstance(port: Self.sparePort)
+        try await wait(atMost: .seconds(20)) { isRecovered }
+        return instance
+    }
 }
 
 extension ServiceInstance {
