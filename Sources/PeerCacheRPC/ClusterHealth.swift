@@ -85,7 +85,7 @@ package final class ClusterHealth: Sendable {
 
     /// A returning member may still be reconnecting to others, and another member may still be challenging a verdict. Both delay takeovers,
     /// and this peer cannot tell either from its own connections.
-    private var mayMembersDisagree: Bool {
+    package var mayMembersDisagree: Bool {
         guard let startedAt = lastDisagreementAt.withLock({ $0 }) else { return false }
         return ClusterClock.monotonicNow - startedAt < Sickness.recoveryTime
     }

@@ -232,13 +232,17 @@ extension ClusterRemoval.Attempt {
         to member: PeerID,
         in cluster: Cluster
     ) async -> Bool {
+        var isAcknowledged = true
         for batch in tags.slices(of: WireTagRemovals.countMax) {
             let body = WireTagRemovals(records: records(for: batch), recipients: recipients(caller: cluster.me)).bytes
             let request = Request.removeTags(scope)
             let message = scope.isFromRegion ? cache.messageToAllVersions(request, body: body) : cache.message(request, body: body)
-            guard await send(message, to: member, in: cluster) else { return false }
+            // A member with another placement applies a batch without acknowledging it, so it gets the later ones too.
+            if await !send(message, to: member, in: cluster) {
+                isAcknowledged = false
+            }
         }
-        return true
+        return isAcknowledged
     }
 
     fileprivate func records(for tags: ArraySlice<HashedTag>) -> [TagRemovalRecord] {

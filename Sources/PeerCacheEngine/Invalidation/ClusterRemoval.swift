@@ -74,7 +74,7 @@ struct ClusterRemoval: Sendable {
             }
             try Task.checkCancellation()
             try checkHealth(of: attempt.members.filter { rounds.isWaiting(for: $0.id) })
-            try checkOutlook(since: startedAt)
+            try checkAgreement(since: startedAt)
             let retryAt = ClusterClock.monotonicNow + CallerOperation.convergenceDelay
             guard retryAt < deadline else {
                 throw EngineError(
@@ -97,9 +97,9 @@ struct ClusterRemoval: Sendable {
         )
     }
 
-    /// Throws if the caller has a fallback, and a fault has kept the members from agreeing on the placement for too long.
-    private func checkOutlook(since start: MonotonicTime) throws {
-        guard policy.hasFallback, cluster.health.outlook(for: nil) != .normal else { return }
+    /// Throws if the caller has a fallback, and has waited long enough for the members to agree on a death.
+    private func checkAgreement(since start: MonotonicTime) throws {
+        guard policy.hasFallback, cluster.health.mayMembersDisagree else { return }
         guard ClusterClock.monotonicNow - start >= CallerOperation.fallbackDelay else { return }
         throw EngineError(
             .indeterminate,

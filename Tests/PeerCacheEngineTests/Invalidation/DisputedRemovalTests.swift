@@ -56,4 +56,22 @@ import Testing
         let elapsed = try await duration(of: removal) { _ in }
         #expect(elapsed >= Self.disagreementDuration)
     }
+
+    @Test func disagreeingMemberReceivesEveryBatchOfTags() async throws {
+        try await withRunningPeer(testConfiguration()) { peer in
+            let cache = peer.cache("c", key: Int.self, value: String.self)
+            let received = Lock(Set<HashedTag>())
+            let answer: ScriptedPeer.Responder = { request, _ in
+                guard request.kind == .removeTags, let removals = try? WireTagRemovals(request.value) else { return false }
+                received.withLock { $0.formUnion(removals.records.map(\.tag)) }
+                return false
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .removeTags ? .notOwner : .ok }, answer: answer) { _, _ in
+                let tags = (0...WireTagRemovals.countMax).map { "tag \($0)" }
+                peer.cluster.health.recordSilentDeath()
+                await cache.invalidate(taggedAnyOf: tags)
+                #expect(received.withLock { $0.count } == tags.count)
+            }
+        }
+    }
 }
