@@ -144,8 +144,10 @@ extension Cache {
     @usableFromInline
     func findIndividually(_ keys: [Key], until deadline: MonotonicTime) async throws -> [(Key, Value)] {
         do {
+            // A key path into a generic type would be built on every call.
+            let keyBytes = keys.map { $0.keyBytes }
             let values = try await Deadline.limit(to: deadline) {
-                try await ConcurrentLoads(of: untyped.descriptor).read(keys.map(\.keyBytes)) { try await findWithoutMetrics($0) }
+                try await ConcurrentLoads(of: untyped.descriptor).read(keyBytes) { try await findWithoutMetrics($0) }
             }
             return values.compactMap { index, value in value.map { (keys[index], $0) } }
         } catch {

@@ -5,6 +5,7 @@ enum SlidingExpiry {
         guard let remaining, let target else {
             return remaining == target
         }
-        return remaining <= target && remaining > target / 8 * 7
+        // Dividing a `Duration` is slow, and this runs for every request that has a session.
+        return remaining <= target && remaining.attoseconds > target.attoseconds / 8 * 7
     }
 }
