@@ -308,6 +308,10 @@ package final class RemoteCallers: Sendable {
         let id = LeaseID(cache: cache, number: number)
         let lease = callers.withLock { callers -> Lease? in
             if let lease = callers[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) {
+                // Do this under the lock, so that it cannot undo the `watch` of a later lease.
+                if callers[ObjectIdentifier(connection)]?.leases.isEmpty == true {
+                    connection.stopWatching()
+                }
                 return lease
             }
             // The connection on which the lease was granted may have been replaced. It stays open while a request on it waits for the load.

@@ -30,6 +30,11 @@ extension PeerConnection {
         }
     }
 
+    /// Ends the probes of ``watch()`` early, because the peer's last load has ended.
+    package func stopWatching() {
+        state.withLock { $0.watchedUntil = .distantPast }
+    }
+
     var sweepInterval: TimeSpan {
         let isBusy = state.withLock { $0.isBusy }
         return isBusy ? Self.busySweepInterval : ClusterClock.tickInterval

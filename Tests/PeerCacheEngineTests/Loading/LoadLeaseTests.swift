@@ -37,6 +37,32 @@ import PeerCacheTestTraits
 
     private let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(300))
 
+    @Test func ownerProbesACallerOnlyWhileItLoads() async throws {
+        let loader = ManualLoader()
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader.load) }
+            try await ClusterClock.sleep(for: .seconds(3))
+            let descriptor = caches[0].untyped.descriptor
+            let key = try #require((0..<100).first { peers[0].cluster.routing.isOwned(descriptor.hash($0.keyBytes)) })
+            let connection = try #require(peers[0].cluster.directory.all().first)
+            func latestProbe() -> UInt64? {
+                connection.state.withLock { $0.probeID }
+            }
+
+            let probeBeforeLoad = latestProbe()
+            async let value = caches[1].get(key)
+            try await ClusterClock.sleep(for: .milliseconds(300))
+            #expect(latestProbe() != probeBeforeLoad)
+
+            loader.complete("value", to: 0)
+            #expect(try await value == "value")
+            try await ClusterClock.sleep(for: .milliseconds(10))
+            let probeAfterLoad = latestProbe()
+            try await ClusterClock.sleep(for: .milliseconds(300))
+            #expect(latestProbe() == probeAfterLoad)
+        }
+    }
+
     /// The placement changes during a load. The loaded value may then be stale, because another peer could have taken over the key, written
     /// a new value and left again.
     @Test func loadThatOutlivesItsPlacementIsReturnedButNotStored() async throws {
