@@ -136,7 +136,7 @@ struct ServiceCommand: ParsableCommand {
         let network = roundTrip > 0 ? try DelayedNetwork(roundTrip: .milliseconds(roundTrip)) : nil
         for round in 1...rounds {
             Report.progress("\(name): round \(round) of \(rounds)")
-            try runRound(on: network, into: &measurements, &history)
+            try runRound(round, on: network, into: &measurements, &history)
         }
         for phase in ShopPhase.allCases {
             guard let tallies = history[phase] else { continue }
@@ -167,7 +167,15 @@ struct ServiceCommand: ParsableCommand {
         }
     }
 
-    private func runRound(on network: DelayedNetwork?, into measurements: inout Measurements, _ history: inout History) throws {
+    /// The order in which the systems start can affect their speed by a few percent, so each round begins with another one.
+    private func startingOrder(in round: Int) throws -> [ShopSystem] {
+        let systems = try chosenSystems()
+        let first = (round - 1) % systems.count
+        return Array(systems[first...] + systems[..<first])
+    }
+
+    private func runRound(_ round: Int, on network: DelayedNetwork?, into measurements: inout Measurements, _ history: inout History) throws
+    {
         let traffic = ShopTraffic(products: products)
         let memory = try memoryMegabytes()
         var deployments: [ShopDeployment] = []
@@ -176,7 +184,7 @@ struct ServiceCommand: ParsableCommand {
                 deployment.stop()
             }
         }
-        for system in try chosenSystems() {
+        for system in try startingOrder(in: round) {
             let deployment = try ShopDeployment(
                 system,
                 for: visitors,
