@@ -70,6 +70,9 @@ package struct ByteCache: Sendable {
         caches = peer.engine.caches
         defaultTTL = options.ttl
         initialCache = peer.register(caches.ownVersion(of: name), options: options, types: .untyped, loader: nil)
+        if initialCache.descriptor.sharesEntries {
+            _ = peer.engine.plugins.first { OfferReceiver(caches: peer.engine.caches) }
+        }
     }
 
     // MARK: Reading

@@ -49,6 +49,7 @@ extension NearStore {
     ///     rejected.
     ///   - isWrite: Whether this process wrote the value. Written values are always admitted. Other values are admitted only if their key
     ///     is used at least as often as the entry that would be evicted. This keeps a scan of cold keys from flushing the store.
+    ///   - mayWait: Whether the caller may block briefly. Pass `false` on an event loop.
     /// - Complexity: O(1) plus the evictions. The lock is released after at most 64 evictions. This method allocates.
     package func insert(
         _ object: AnyObject,
@@ -61,7 +62,8 @@ extension NearStore {
         deadline: MonotonicTime? = nil,
         now: MonotonicTime,
         token: Token? = nil,
-        isWrite: Bool = false
+        isWrite: Bool = false,
+        mayWait: Bool = true
     ) -> Insertion {
         let valueBytes = max(0, encodedBytes)
         let (sum, overflow) = valueBytes.addingReportingOverflow(key.count + Self.overheadBytes)
@@ -79,7 +81,7 @@ extension NearStore {
             isWrite: isWrite
         )
         var unlinked = NearRetired()
-        defer { retire(unlinked) }
+        defer { retire(unlinked, mayWait: mayWait) }
 
         for number in 0..<Self.attemptsMax {
             switch attempt(object, request, isFirst: number == 0, unlinked: &unlinked) {
@@ -220,18 +222,20 @@ extension NearStore {
     }
 
     /// Like ``invalidate(hash:cache:key:upTo:isReplicated:)``, but for all keys with this hash. Invalidations from other peers carry only the hash.
-    /// - Returns: The number of dropped entries, which is rarely more than one.
+    /// - Returns: Whether a dropped entry has had a hit since it was stored, or since an eviction last passed it over.
     @discardableResult
-    package func invalidate(hash: UInt64, upTo stamp: Stamp) -> Int {
+    package func invalidate(hash: UInt64, upTo stamp: Stamp) -> Bool {
         var unlinked = NearRetired()
+        var wasRead = false
         let shard = shard(of: hash)
         shard.lock.lock()
         shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp, after: checkpoints.latest)
         while let position = shard.table.find(hash: hash, below: stamp) {
+            wasRead = wasRead || shard.table.referenceBits[position].load(ordering: .relaxed) != 0
             remove(position, from: shard, unlinked: &unlinked)
         }
         shard.lock.unlock()
         retire(unlinked, mayWait: false)
-        return unlinked.records.count
+        return wasRead
     }
 }

@@ -203,13 +203,20 @@ struct NearTable {
         peercache_prefetch(deadlines + position)
     }
 
-    /// The object may have been freed, but prefetching an invalid address is harmless.
+    /// This includes a key that is too long for its record. Either may have been freed, but prefetching an invalid address is harmless.
     func prefetchObject(of hash: UInt64) {
         guard let position = likelyPosition(of: hash) else { return }
         let address = record(position)[NearRecord.Word.object].load(ordering: .relaxed)
         guard let object = UnsafeRawPointer(bitPattern: UInt(address)) else { return }
         peercache_prefetch(object)
         peercache_prefetch(object + Self.cacheLineBytes)
+
+        let header = record(position)[NearRecord.Word.keyHeader].load(ordering: .relaxed)
+        let first = record(position)[NearRecord.Word.keyFirst].load(ordering: .relaxed)
+        let key = PackedKey.Words(header: header, first: first, second: 0)
+        if key.keyBytes > NearRecord.inlineKeyBytesMax, let address = key.keyAddress {
+            peercache_prefetch(address)
+        }
     }
 
     /// Returns the position of the first record with the key's tag, without reading any record.

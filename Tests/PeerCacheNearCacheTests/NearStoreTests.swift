@@ -201,7 +201,8 @@ import PeerCacheTestTraits
         for (key, stamp) in [("a", 1), ("b", 2), ("c", 3), ("a key of more than twenty bytes", 2)] as [(String, UInt64)] {
             near.insert(key, stamp: stamp, hash: hash)
         }
-        #expect(near.store.invalidate(hash: hash, upTo: Stamp(clock: ClockReading(rawValue: 3), origin: 1)) == 3)
+        near.store.invalidate(hash: hash, upTo: Stamp(clock: ClockReading(rawValue: 3), origin: 1))
+        #expect(near.get("a key of more than twenty bytes", hash: hash) == nil)
         #expect(near.get("c", hash: hash) != nil)
         #expect(near.get("a", hash: hash) == nil)
         #expect(near.get("b", hash: hash) == nil)

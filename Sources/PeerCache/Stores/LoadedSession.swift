@@ -56,6 +56,7 @@ extension SessionStore {
         return exists ? id : nil
     }
 
+    @inline(never)  // Keeps the asynchronous frame of `save` small.
     private func updateAndExtend(_ id: String, _ value: some Encodable) async throws -> Bool {
         let json = try StoredJSON.encode(value)
         return try await renew(id, for: nil) { _ in json }

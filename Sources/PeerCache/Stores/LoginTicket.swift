@@ -32,7 +32,9 @@ struct LoginTicket {
 
     /// Returns whether a user's record has this ticket's generation.
     func matches(_ record: ByteBuffer) -> Bool {
-        record.withUnsafeReadableBytes { $0.elementsEqual(generation) }
+        record.withUnsafeReadableBytes { stored in
+            generation.withUnsafeBytes { stored.elementsEqual($0) }
+        }
     }
 
     /// The text to append to a session's ID.

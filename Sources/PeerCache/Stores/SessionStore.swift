@@ -175,14 +175,31 @@ public struct SessionStore: Sendable {
     }
 
     /// Returns a session and the keys that apply to it.
+    @inline(__always)  // A hit then needs no asynchronous frame. Measured with `service --logged-in`.
     func lookUp(_ id: String) async throws -> (json: StoredJSON, keys: SessionKeys)? {
         guard StoredJSON.isValidKey(id) else { return nil }
         let keys = SessionKeys(id)
-        let nearEntry = cache.nearEntry(keys.hashed)
-        if let nearEntry, logins.isValidInNearCache(keys.ticket) {
+        let (nearEntry, isValid) = lookUpInNearCache(keys)
+        if let nearEntry, isValid {
             return (StoredJSON(nearEntry, in: cache), keys)
         }
-        return try await withDeadline {
+        return try await lookUp(keys, nearEntry: nearEntry)
+    }
+
+    /// Returns a session's near-cache entry, and whether the near cache also shows that its ticket is valid.
+    private func lookUpInNearCache(_ keys: SessionKeys) -> (entry: SharedEntry?, isValid: Bool) {
+        let untyped = cache.cache
+        guard let ticket = keys.ticket else { return (untyped.sharedEntry(keys.hashed), true) }
+        let recordKey = UserLogins.key(for: ticket.userHash)
+        untyped.prefetchSharedEntries(keys.hashed, recordKey)
+        guard let entry = untyped.sharedEntry(keys.hashed) else { return (nil, false) }
+        guard let record = untyped.sharedEntry(recordKey) else { return (entry, false) }
+        return (entry, ticket.matches(record.bytes))
+    }
+
+    @inline(never)  // Keeps this large frame out of its caller's.
+    private func lookUp(_ keys: SessionKeys, nearEntry: SharedEntry?) async throws -> (json: StoredJSON, keys: SessionKeys)? {
+        try await withDeadline {
             guard let entry = try await find(keys, nearEntry: nearEntry) else { return nil }
             if try await logins.isValid(keys.ticket) {
                 return (StoredJSON(entry, in: cache), keys)
@@ -433,7 +450,7 @@ public struct SessionStore: Sendable {
     /// Atomically changes the key that has the session. Returns false if neither key has it.
     private func applyIfPresent(to keys: SessionKeys, _ makeChange: (ByteCache.Entry) -> ByteCache.Change) async throws -> Bool {
         for key in keys.searchOrder {
-            let isPresent = try await cache.change(key, assuming: cache.nearEntry(key)?.found) { entry in
+            let isPresent = try await cache.change(key, assuming: cache.cache.sharedEntry(key)?.found) { entry in
                 guard let entry else {
                     return (.keep, false)
                 }

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheEngine
+internal import Synchronization
 
 /// A value of a ``SessionStore`` or ``CodableStore`` that several readers can share. The near cache holds these for a session store.
 ///
@@ -8,25 +9,30 @@ final class SharedEntry: Sendable {
     /// The memory that an entry takes apart from its bytes and its decoded value.
     static let overheadBytes = 128
 
-    private final class Box<Value> {
+    /// The result of the first decoding. Only a `Box` has the value; otherwise, each reader must decode its own.
+    private class Decoded: @unchecked Sendable {  // unchecked: it is immutable
+        /// The type of the value in a `Box`.
+        final let valueType: ObjectIdentifier?
+
+        init(valueType: ObjectIdentifier?) {
+            self.valueType = valueType
+        }
+    }
+
+    private final class Box<Value>: Decoded, @unchecked Sendable {  // unchecked: it is immutable, and its value contains no object
         let value: Value
 
         init(_ value: Value) {
             self.value = value
+            super.init(valueType: ObjectIdentifier(Value.self))
         }
-    }
-
-    private struct Decoded: @unchecked Sendable {  // unchecked: the box is immutable, and its value contains no object
-        let type: ObjectIdentifier
-        /// A `Box` of that type, or `nil` if each reader must decode its own value.
-        let box: AnyObject?
     }
 
     let bytes: ByteBuffer
     /// The stamp of the stored value, or nil if no other reader can receive this entry.
     private let stamp: Stamp?
     private let expiresAt: MonotonicTime?
-    private let decoded = Lock<Decoded?>(nil)
+    private let decoded = AtomicLazyReference<Decoded>()
 
     /// - Parameter stamp: Pass the value's stamp for an entry of the near cache.
     init(bytes: ByteBuffer, ttl: Duration?, stamp: Stamp? = nil) {
@@ -49,21 +55,19 @@ final class SharedEntry: Sendable {
 
     func decode<Value: Decodable>(as type: Value.Type, in cache: ByteCache) throws -> Value {
         guard stamp != nil else { return try JSONCoding.decode(type, from: bytes) }
-        let earlier = decoded.withLock { $0 }
-        let hasSameType = earlier?.type == ObjectIdentifier(type)
-        if hasSameType, let box = earlier?.box {
-            return unsafeDowncast(box, to: Box<Value>.self).value
+        let earlier = decoded.load()
+        if let earlier, earlier.valueType == ObjectIdentifier(type) {
+            return unsafeDowncast(earlier, to: Box<Value>.self).value
         }
 
         let value = try JSONCoding.decode(type, from: bytes)
-        guard !hasSameType else { return value }
-        var box: AnyObject?
+        guard earlier == nil else { return value }
         if ValueType.isShareable(value) {
-            box = Box(value)
             cache.cache.nearCache.decodedSize.observe(value, encodedBytes: bytes.readableBytes)
+            _ = decoded.storeIfNil(Box(value))
+        } else {
+            _ = decoded.storeIfNil(Decoded(valueType: nil))
         }
-        let result = Decoded(type: ObjectIdentifier(type), box: box)
-        decoded.withLock { $0 = result }
         return value
     }
 }

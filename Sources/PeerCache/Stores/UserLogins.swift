@@ -42,25 +42,14 @@ struct UserLogins: Sendable {
         return ticket.matches(record.bytes)
     }
 
-    /// Like ``isValid(_:)``, but also returns false if the near cache cannot tell.
-    func isValidInNearCache(_ ticket: LoginTicket?) -> Bool {
-        guard let ticket else { return true }
-        return nearRecord(of: ticket) != nil
-    }
-
-    /// Returns the user's record if the near cache has it, and it has the ticket's generation.
-    private func nearRecord(of ticket: LoginTicket) -> SharedEntry? {
-        guard let record = cache.nearEntry(Self.key(for: ticket.userHash)) else { return nil }
-        return ticket.matches(record.bytes) ? record : nil
-    }
-
     /// Checks a ticket like ``isValid(_:)``, and keeps it valid for at least `ttl`.
     func renew(_ ticket: LoginTicket?, for ttl: Duration?) async throws -> Bool {
         guard let ticket else { return true }
-        if let record = nearRecord(of: ticket), lastsLongEnough(record.ttl, for: ttl) {
+        let key = Self.key(for: ticket.userHash)
+        if let record = cache.cache.sharedEntry(key), ticket.matches(record.bytes), lastsLongEnough(record.ttl, for: ttl) {
             return true
         }
-        return try await cache.change(Self.key(for: ticket.userHash)) { record in
+        return try await cache.change(key) { record in
             guard let record, ticket.matches(record.value) else {
                 return (.keep, false)
             }

@@ -210,6 +210,9 @@ package final class CacheDescriptor: Sendable {
     /// Whether the cache was registered without types, here or on the peers that have announced it.
     package var hasNoTypes: Bool { typeFingerprint == 0 }
 
+    /// Whether the near cache holds a session store's encoded values. The entries of a typed cache hold that cache's values instead.
+    package var sharesEntries: Bool { usesReadLeases && isUntyped }
+
     /// Whether the cache has replicas that could read their own copies.
     package var hasReadableCopies: Bool { copies > 1 && !isStrict }
 

@@ -102,13 +102,17 @@ final class InvalidationSender: Sendable {
         }
     }
 
+    /// Returns the readers that a sharer mask stands for.
+    func readers(among sharers: UInt64) -> [PeerID] {
+        state.withLock { state in
+            state.readers.compactMap { peer, reader in (reader.bit & sharers) != 0 ? peer : nil }
+        }
+    }
+
     // MARK: Sending
 
     func send(_ subject: WireInvalidation.Subject, toSharers sharers: UInt64) {
-        let recipients = state.withLock { state in
-            state.readers.compactMap { peer, reader in (reader.bit & sharers) != 0 ? peer : nil }
-        }
-        for peer in recipients {
+        for peer in readers(among: sharers) {
             send(subject, to: peer)
         }
     }

@@ -30,6 +30,7 @@ package final class NearCoherence: Sendable {
     private let shards: [Shard]
     let sender: InvalidationSender
     let acknowledgements: ReaderAcknowledgements
+    package let offers: NearOffers
     /// The slots of this peer that were repaired, and whose readers have not been sent invalidations yet.
     private let repairedSlots = Lock(SlotSet())
     /// The sharer mask of the readers that have ever subscribed as replicas. The directory does not list their keys.
@@ -47,6 +48,7 @@ package final class NearCoherence: Sendable {
         counters = cluster.counters
         sender = InvalidationSender(cluster: cluster)
         acknowledgements = ReaderAcknowledgements(cluster: cluster, sender: sender)
+        offers = NearOffers(cluster: cluster, sender: sender)
         bulkInvalidations = Lock(BulkInvalidationLog(position: cluster.clock.reading().rawValue))
         shards = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
@@ -221,7 +223,10 @@ package final class NearCoherence: Sendable {
         case .key(let hash, let stamp):
             // Do not use a stamp that is too far in the future. The near cache would reject new entries until the clock reached that stamp.
             if clock.accepts(stamp) {
-                near.invalidate(hash: hash, upTo: stamp)
+                let wasRead = near.invalidate(hash: hash, upTo: stamp)
+                if wasRead {
+                    offers.want(hash)
+                }
             } else {
                 invalidateEntries(from: owner)
             }

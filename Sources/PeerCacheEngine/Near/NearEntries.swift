@@ -39,7 +39,9 @@ package final class NearEntries: Sendable {
     }
 
     /// - Parameter includesReplicas: Whether the replicas must stop reading their copies until the change has reached them.
-    func invalidateNearEntries(of key: HashedKey, below stamp: Stamp, includesReplicas: Bool = true) {
+    /// - Returns: The sharer mask of the readers that had the key in their near caches.
+    @discardableResult
+    func invalidateNearEntries(of key: HashedKey, below stamp: Stamp, includesReplicas: Bool = true) -> UInt64 {
         var notified: UInt64 = 0
         // Other peers can have entries from an earlier registration, even if this one has no near cache.
         if cache.usesNear || cache.readerWait != nil {
@@ -49,6 +51,7 @@ package final class NearEntries: Sendable {
         if includesReplicas, !subscribers.isEmpty {
             subscribers.changed(key.hash, stamp, except: notified)
         }
+        return notified
     }
 
     /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
@@ -56,8 +59,8 @@ package final class NearEntries: Sendable {
         cache.usesNear ? near.token(hash: hash, cache: cache.index.value, now: ClusterClock.coarseNow) : nil
     }
 
-    /// Returns whether a value may be passed to ``keepNear(_:of:for:bytes:token:isWrite:)``. If it is not cacheable yet, it must come from
-    /// a store or an owner, because only then does its stamp identify it to the owner.
+    /// Returns whether a value may be passed to ``keepNear(_:of:for:bytes:token:isWrite:mayWait:)``. If it is not cacheable yet, it must
+    /// come from a store or an owner, because only then does its stamp identify it to the owner.
     package func mayKeep(_ found: FoundValue) -> Bool {
         if found.isCacheable {
             return true
@@ -75,8 +78,16 @@ package final class NearEntries: Sendable {
     /// Adds an entry to the near cache. Its lifetime counts from the `token`, because the response may have been delayed.
     ///
     /// If the value is not cacheable, as during a takeover, the entry is suspended until its owner has validated it.
-    package func keepNear(_ object: AnyObject, of found: FoundValue, for key: HashedKey, bytes: Int, token: NearStore.Token, isWrite: Bool)
-    {
+    /// - Parameter mayWait: Whether the caller may block briefly. Pass `false` on an event loop.
+    package func keepNear(
+        _ object: AnyObject,
+        of found: FoundValue,
+        for key: HashedKey,
+        bytes: Int,
+        token: NearStore.Token,
+        isWrite: Bool,
+        mayWait: Bool = true
+    ) {
         let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableFor : .zero
         let longestLifetime = max(cache.nearFor, renewableFor)
         let lifetime = min(found.ttl?.timeSpan ?? .max, longestLifetime)
@@ -93,7 +104,8 @@ package final class NearEntries: Sendable {
                 deadline: token.takenAt + lifetime,
                 now: ClusterClock.coarseNow,
                 token: token,
-                isWrite: isWrite
+                isWrite: isWrite,
+                mayWait: mayWait
             )
         }
         if insertion == .stored, !found.isCacheable {

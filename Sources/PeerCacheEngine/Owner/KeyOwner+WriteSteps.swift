@@ -186,7 +186,10 @@ extension KeyOwner {
         let step = decision.next(after: result, others: others.count)
         switch step {
         case .replicate:
-            nearCache.invalidateNearEntries(of: key, below: stamp)
+            let readers = nearCache.invalidateNearEntries(of: key, below: stamp)
+            if readers != 0 {
+                nearCache.coherence.offers.send(write.content, of: key, stamp: stamp, in: cache, to: readers)
+            }
         case .superseded:
             // The write that has superseded this one may not have sent its invalidations yet. If its value has been evicted, readers
             // and replicas must drop that one too.

@@ -71,6 +71,8 @@ package enum RequestKind: UInt32, Sendable {
     case renewNear = 52
     /// Asks a reader to respond once it has applied the sender's invalidations up to `invalidationNumber`.
     case acknowledgeInvalidations = 53
+    /// Offers a reader the value that has replaced its near-cache entry. No response is sent.
+    case offerNear = 54
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
     /// Locks and reads the keys in a ``WireKeys`` for a transaction. If `transaction` is zero, the keys are read without locking. The
@@ -92,7 +94,7 @@ package enum RequestKind: UInt32, Sendable {
     /// Whether the request's payload is an application value.
     package var carriesValue: Bool {
         switch self {
-        case .set, .replicate, .quorumStore, .endLease, .compareAndSet:
+        case .set, .replicate, .quorumStore, .endLease, .compareAndSet, .offerNear:
             true
         default:
             false
@@ -164,6 +166,8 @@ extension RequestKind: CustomStringConvertible {
             "renewNear"
         case .acknowledgeInvalidations:
             "acknowledgeInvalidations"
+        case .offerNear:
+            "offerNear"
         case .removeTags:
             "removeTags"
         case .lock:

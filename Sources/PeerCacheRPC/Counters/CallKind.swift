@@ -18,7 +18,7 @@ package enum CallKind: Int, CaseIterable, Sendable {
                 .write
             case .takeFromRateLimit, .publish:
                 .write
-            case .replicate, .compareEverywhere, .acknowledgeInvalidations:
+            case .replicate, .compareEverywhere, .acknowledgeInvalidations, .offerNear:
                 .copy
             case .slotReport, .pull, .compare, .invalidateBuckets, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear:
                 .move

@@ -167,7 +167,7 @@ extension RequestKind {
             true
         case .replicate, .slotReport, .pull, .compare, .seal, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear, .publish:
             false
-        case .openTunnel, .acknowledgeInvalidations:
+        case .openTunnel, .acknowledgeInvalidations, .offerNear:
             false
         }
     }

@@ -35,6 +35,8 @@ package enum Request: Sendable {
     case renewNear
     /// Returns `ok` once the receiver's near cache has no entry that the sender has invalidated under this number or a lower one.
     case acknowledgeInvalidations(through: UInt64)
+    /// Offers the content, which has this stamp, to a reader whose near-cache entry it has replaced. There is no response.
+    case offerNear(Stamp)
     /// Returns the metadata of a key as `inspected`.
     case inspect
     /// Lists keys. Both the request and the response carry a ``WireListing`` in their body.

@@ -20,6 +20,8 @@ extension Request {
                 .renewNear
             case .acknowledgeInvalidations:
                 .acknowledgeInvalidations(through: wire.invalidationNumber)
+            case .offerNear:
+                .offerNear(wire.stamp)
             case .inspect:
                 .inspect
             case .listKeys:

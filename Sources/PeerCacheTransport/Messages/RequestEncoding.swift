@@ -115,6 +115,9 @@ extension Request {
         case .acknowledgeInvalidations(let number):
             wire.kind = .acknowledgeInvalidations
             wire.invalidationNumber = number
+        case .offerNear(let stamp):
+            wire.kind = .offerNear
+            wire.stamp = stamp
         case .inspect:
             wire.kind = .inspect
         case .listKeys(let placement):

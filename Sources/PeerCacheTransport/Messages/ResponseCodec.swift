@@ -80,7 +80,7 @@ extension Response {
             return .body(value)
         case .clear, .removeTags, .reportReads, .announceCaches, .retireCache, .unlock, .validate:
             return .ok
-        case .invalidateBuckets, .handOffDirtyBuckets, .publish, .acknowledgeInvalidations:
+        case .invalidateBuckets, .handOffDirtyBuckets, .publish, .acknowledgeInvalidations, .offerNear:
             return .ok
         case .replicate, .quorumStore:
             // The initializer decodes these as `applied`, whatever their status.
