@@ -91,7 +91,7 @@ extension PeerConnection {
     ///
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
-    /// - Parameter mustSend: Sends the request even if `policy` has already given up on the peer.
+    /// - Parameter mustSend: Sends the request even if `policy` has already given up on the peer. The call then times out at once.
     package func call(
         now: MonotonicTime,
         deadline: MonotonicTime,
@@ -117,14 +117,20 @@ extension PeerConnection {
         call?.resume(returning: .unanswered(.cancelled))
     }
 
-    /// Sends a request, and releases the reservation of its large value. If the request is refused, this resumes the waiter and returns
-    /// `false`.
+    /// Sends a request, and releases the reservation of its large value. If the request is refused or not awaited, this resumes the
+    /// waiter and returns `false`.
     @discardableResult
     private func send(for waiter: PendingCall.Waiter, _ options: CallOptions, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let call = PendingCall(waiter: waiter, policy: options.policy, sentAt: options.sentAt)
         var needsFlush = false
         let refusal: PeerCallError? = state.withLock { state in
-            if let refusal = register(call, options, in: &state, encode) {
+            let givesUp = Self.givesUp(options, on: state)
+            var requestID: UInt64 = 0
+            let refusal = register(call, options, in: &state) { id, frames in
+                requestID = id
+                encode(id, &frames)
+            }
+            if let refusal {
                 return refusal
             }
             if options.timing == .deferrable {
@@ -133,6 +139,11 @@ extension PeerConnection {
             let isSent = options.timing == .immediate && sendDirectly(&state, now: options.sentAt)
             if !isSent {
                 needsFlush = state.beginFlush(options.timing)
+            }
+            // The request had to be sent to a sick peer, but its caller does not wait for the response.
+            if givesUp {
+                _ = state.table.take(requestID)
+                return .timedOut
             }
             return nil
         }
@@ -151,6 +162,11 @@ extension PeerConnection {
         return true
     }
 
+    private static func givesUp(_ options: CallOptions, on state: borrowing State) -> Bool {
+        let health = state.detector.health
+        return !health.isAnswering && options.policy.givesUp(on: health, now: options.sentAt)
+    }
+
     /// Adds the call to the request table and queues its request. Returns `nil` on success, or else the reason for the refusal.
     private func register(
         _ call: PendingCall,
@@ -162,10 +178,7 @@ extension PeerConnection {
         if options.policy.hasFallback {
             state.lastFallbackCallAt = options.sentAt
         }
-        let health = state.detector.health
-        let givesUp = !health.isAnswering && options.policy.givesUp(on: health, now: options.sentAt)
-        // A request that must be sent gives up at the next sweep.
-        if givesUp, !options.mustSend {
+        if !options.mustSend, Self.givesUp(options, on: state) {
             return .timedOut
         }
         guard hasRoom(state) else { return .overloaded }
