@@ -250,9 +250,14 @@ import Testing
             cluster.isolate([reader], link)
             try await cluster.wait(atMost: .seconds(20)) { caller.peer.membersPresent.ids.count == 3 }
             var isConfirmed = false
-            try await cluster.repeating(for: .seconds(10)) {
-                let attempt = await caller.start { try await catalog(on: $0).invalidateConfirmed(keys[0]) }.result
-                guard case .success = attempt else { return }
+            try await cluster.repeating(for: .seconds(5)) {
+                // Use all keys, so that every owner has to forget the reader.
+                let attempt = caller.start { instance in
+                    for key in keys {
+                        try await catalog(on: instance).invalidateConfirmed(key)
+                    }
+                }
+                guard case .success = await attempt.result else { return }
                 isConfirmed = true
                 let nearValues = try await reader.run { keys.compactMap(catalog(on: $0).peek) }
                 #expect(nearValues.isEmpty)

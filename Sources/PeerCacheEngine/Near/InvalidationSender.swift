@@ -117,7 +117,9 @@ final class InvalidationSender: Sendable {
         }
     }
 
-    func send(_ subject: WireInvalidation.Subject, to peer: PeerID) {
+    /// - Returns: Whether the connection has accepted the invalidation.
+    @discardableResult
+    func send(_ subject: WireInvalidation.Subject, to peer: PeerID) -> Bool {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = cluster.directory.connection(to: peer)?.post { _, frames in
             if let number = record(subject, for: peer) {
@@ -126,11 +128,12 @@ final class InvalidationSender: Sendable {
         }
         if isSent == true {
             cluster.counters.add(.invalidationsSent)
-            return
+            return true
         }
         // The reader detects the gap in the next message.
         _ = record(subject, for: peer)
         setHasMissedInvalidation(true, of: peer)
+        return false
     }
 
     /// Returns the invalidation's number, or `nil` if the peer is not a reader.
@@ -202,19 +205,36 @@ final class InvalidationSender: Sendable {
 
     /// Forgets departed readers, and tells each connected one that has missed an invalidation to drop all entries from this peer.
     func tick(isGone: (PeerID) -> Bool) {
-        let now = ClusterClock.monotonicNow
-        let gone = state.withLock { $0.readers.keys }.filter(isGone)
+        for peer in state.withLock({ $0.readers.keys }) where isGone(peer) {
+            forgetIfUnconfirmed(peer)
+        }
         let lagging = state.withLock { state in
-            // A reader that was wrongly declared dead can go on using its entries for a while.
-            state.readers.removeAll { peer, reader in
-                gone.contains(peer) && now - reader.ledger.exposure.confirmedAt > Self.departedReaderLifetime
-            }
-            hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)
-            return state.readers.compactMap { peer, reader in reader.hasMissedInvalidation ? peer : nil }
+            state.readers.compactMap { peer, reader in reader.hasMissedInvalidation ? peer : nil }
         }
         for peer in lagging where cluster.directory.connection(to: peer) != nil {
             setHasMissedInvalidation(false, of: peer)
             send(.everything, to: peer)
+        }
+    }
+
+    /// Forgets a departed reader, unless it was confirmed so recently that it may still be using its entries.
+    private func forgetIfUnconfirmed(_ peer: PeerID) {
+        let now = ClusterClock.monotonicNow
+        func isUnconfirmed(_ state: State) -> Bool {
+            guard let reader = state.readers[peer] else { return false }
+            return now - reader.ledger.exposure.confirmedAt > Self.departedReaderLifetime
+        }
+        guard state.withLock({ isUnconfirmed($0) }) else { return }
+
+        // A reader that was wrongly declared dead may return on the same connection, and would not notice that it was forgotten.
+        if cluster.directory.connection(to: peer) != nil {
+            let isSent = send(.everything, to: peer)
+            guard isSent else { return }
+        }
+        state.withLock { state in
+            guard isUnconfirmed(state) else { return }
+            state.readers[peer] = nil
+            hasUnacknowledged.store(state.hasUnacknowledged, ordering: .releasing)
         }
     }
 }

@@ -283,7 +283,8 @@ package final class NearCoherence: Sendable {
         func isGone(_ peer: PeerID) -> Bool {
             view?.member(peer)?.status.isPresent != true && connections.connection(to: peer) == nil
         }
-        sender.tick(isGone: isGone)
+        // If a dead member's packets are dropped, its connection stays open for many seconds.
+        sender.tick { peer in isGone(peer) || view?.member(peer)?.status == .dead }
         receivedSequences.withLock { sequences in
             for owner in sequences.keys where isGone(owner) {
                 sequences[owner] = nil
