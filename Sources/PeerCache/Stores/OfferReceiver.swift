@@ -19,7 +19,7 @@ struct OfferReceiver: Plugin {
         guard tags.isEmpty, cache.cluster.clock.accepts(stamp) else { return }
         let key = cache.descriptor.key(Array(message.key))
         guard cache.nearCache.coherence.offers.accept(key.hash), let token = cache.nearCache.nearToken(key.hash) else { return }
-        // As in `getShared`, this check follows the token.
+        // A typed cache that replaces this one after this check outdates the token, so it never finds an entry of the wrong type.
         guard caches[message.cache] === cache else { return }
 
         let timeLeft = cache.cluster.timeLeft(of: ttl, since: stamp)
