@@ -175,7 +175,7 @@ public struct SessionStore: Sendable {
     }
 
     /// Returns a session and the keys that apply to it.
-    @inline(__always)  // A hit then needs no asynchronous frame. Measured with `service --logged-in`.
+    @inline(__always)  // A hit then needs no asynchronous frame, whose allocation showed in the logged-in shop's profile.
     func lookUp(_ id: String) async throws -> (json: StoredJSON, keys: SessionKeys)? {
         guard StoredJSON.isValidKey(id) else { return nil }
         let keys = SessionKeys(id)
