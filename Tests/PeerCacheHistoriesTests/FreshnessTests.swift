@@ -51,7 +51,8 @@ import Testing
         queuedUntil: Int? = nil,
         owner: InstanceNumber? = 0,
         reader: InstanceNumber,
-        source: Call.Source = .nearCache
+        source: Call.Source = .nearCache,
+        sharedLoadStart: Int? = nil
     ) -> Bool {
         var write = HistoryFixture.call(kind, on: 0, 11_000...11_001)
         write.queuedUntil = queuedUntil.map(HistoryFixture.time)
@@ -59,6 +60,7 @@ import Testing
         var read = HistoryFixture.call(.read, on: reader, 11_100...11_100)
         read.owners = write.owners
         read.source = source
+        read.sharedLoadStart = sharedLoadStart.map(HistoryFixture.time)
         let change = Freshness.Change(version: 1, call: write)
         return freshness.violation(by: read, returning: 0, after: [change], in: HistoryFixture.history(fault: fault)) == nil
     }
@@ -95,6 +97,29 @@ import Testing
     @Test func confirmedInvalidationBindsTheNearCacheOfASickReader() {
         #expect(!allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2))
         #expect(allowsDuringFault(withNearCache, change: .confirmedInvalidation, reader: 2, source: .unknown))
+    }
+
+    @Test func confirmedInvalidationBindsAHealthyReaderUnlessItSharesARecentLocalLoad() {
+        func allows(_ freshness: Freshness, owner: InstanceNumber = 2, loadStart: Int?) -> Bool {
+            allowsDuringFault(
+                freshness,
+                change: .confirmedInvalidation,
+                owner: owner,
+                reader: 1,
+                source: .unknown,
+                sharedLoadStart: loadStart
+            )
+        }
+        var tagged = withNearCache
+        tagged.changesReachEveryPeer = true
+
+        #expect(allows(withNearCache, loadStart: 10_900))
+        #expect(!allows(withNearCache, loadStart: nil))
+        #expect(!allows(withNearCache, loadStart: 10_000), "The load began more than nearFor before the read.")
+        #expect(!allows(withNearCache, loadStart: 11_050), "The load began after the invalidation.")
+        #expect(!allows(withNearCache, owner: 0, loadStart: 10_900), "The owner is healthy.")
+        #expect(!allows(Freshness(.primaryBackup), loadStart: 10_900), "The cache allows no stale reads.")
+        #expect(!allows(tagged, loadStart: 10_900))
     }
 
     @Test func tagInvalidationBindsHealthyReadersUnlessItIsQueued() {

@@ -189,11 +189,20 @@ package struct Freshness: Sendable {
         return involved.isDisjoint(with: fault.victims)
     }
 
+    /// A local load does not hear of a key's invalidation, even of a confirmed one. It does hear of tags, which reach every peer.
+    private func sharesEarlierLocalLoad(_ read: Call, than change: Call) -> Bool {
+        guard !changesReachEveryPeer, let loadStart = read.sharedLoadStart else { return false }
+        return loadStart <= change.end && read.start <= loadStart + nearFor
+    }
+
     private func allowsStaleRead(_ fault: Episode, of change: Call, by read: Call, in history: History) -> Bool {
         if read.source != .unknown, bindsEveryNearCache(change), !mayUndo(change, in: fault, before: read, in: history) {
             return false
         }
         guard !spares(fault, change, read), !mustReload(after: fault, change, read) else { return false }
+        if sharesEarlierLocalLoad(read, than: change) {
+            return true
+        }
         let isWriterVictim = fault.victims.contains(change.instance)
         let isReaderVictim = fault.victims.contains(read.instance)
         if isConfirmedEverywhere(change), fault.kind != .storm {

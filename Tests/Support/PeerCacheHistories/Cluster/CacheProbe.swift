@@ -15,6 +15,7 @@ struct CacheProbe: Sendable {
         var nearHits: UInt64 = 0
         var ownHits: UInt64 = 0
         var otherReads: UInt64 = 0
+        var localLoads: UInt64 = 0
         var placement: UInt64 = 0
     }
 
@@ -40,6 +41,7 @@ struct CacheProbe: Sendable {
             counts.nearHits += counters.value(.nearHits)
             counts.ownHits += counters.value(.ownHits)
             counts.otherReads += counters.value(.peerHits) + counters.misses
+            counts.localLoads += counters.value(.fallbackLoads)
         }
         counts.placement = peer.cluster.routing.digest
         return counts

@@ -76,6 +76,9 @@ package struct Call: Sendable, CustomStringConvertible {
     /// The owners of the call's keys at its start and at its end, as its instance saw them. It is nil if the workload cannot tell.
     package var owners: Set<InstanceNumber>?
     package var source = Source.unknown
+    /// Set if the instance fell back on a local load during this read, and a query of the key was already running when the read began.
+    /// It is the start of that query.
+    package var sharedLoadStart: SimulatedTime?
     /// Whether an instance had other options for the call's strict cache, and so counted as a failed voter.
     var mayLackQuorum = false
 

@@ -78,6 +78,12 @@ final class VersionLedger: Sendable {
         return total
     }
 
+    /// Returns when the oldest query of these keys began that was running at the given time.
+    private func startOfQuery(for keys: [Int], runningAt time: SimulatedTime) -> SimulatedTime? {
+        let queries = state.withLock { state in keys.flatMap { state.queries[$0, default: []] } }
+        return queries.filter { $0.contains(time) }.map(\.lowerBound).min()
+    }
+
     // MARK: Instances
 
     /// Records the owners and the sources of an instance's calls, and lets it read keys right after others have changed them.
@@ -166,6 +172,10 @@ final class VersionLedger: Sendable {
             if let probe, let countsBefore {
                 let source = probe.source(ofReadOf: keys, since: countsBefore)
                 recorder.update { $0.calls[call].source = source }
+                if probe.readCounts.localLoads > countsBefore.localLoads {
+                    let loadStart = startOfQuery(for: keys, runningAt: start)
+                    recorder.update { $0.calls[call].sharedLoadStart = loadStart }
+                }
             }
             return versions
         }
