@@ -334,7 +334,8 @@ import PeerCacheTestTraits
                 for _ in 0..<2 {
                     _ = try? await sites[0].send(path)
                 }
-                #expect(try await isKnown(path))
+                // A request does not wait until its marker has reached the other instance.
+                try await eventually("the other instance sees the marker") { try await isKnown(path) }
                 let before = gate.calls
                 gate.open(false)
                 let waiting = clients(path)
