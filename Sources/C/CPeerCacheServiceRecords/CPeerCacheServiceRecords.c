@@ -7,6 +7,7 @@
 #include <resolv.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #define ANSWER_MAX 65536
 
@@ -39,6 +40,21 @@ static int ask(const char *name, uint16_t server_port, unsigned char *answer, in
     return length;
 }
 
+// Copies the addresses in a response's additional section to the services whose targets they belong to.
+static void attach_addresses(ns_msg *message, struct peercache_service *services, int count) {
+    for (int index = 0; index < ns_msg_count(*message, ns_s_ar); index += 1) {
+        ns_rr record;
+        if (ns_parserr(message, ns_s_ar, index, &record) != 0) return;
+        int is_ipv4 = ns_rr_type(record) == ns_t_a && ns_rr_rdlen(record) == sizeof(struct in_addr);
+        int is_ipv6 = ns_rr_type(record) == ns_t_aaaa && ns_rr_rdlen(record) == sizeof(struct in6_addr);
+        if (!is_ipv4 && !is_ipv6) continue;
+        for (struct peercache_service *service = services; service < services + count; service += 1) {
+            if (service->address[0] != 0 || strcasecmp(service->target, ns_rr_name(record)) != 0) continue;
+            inet_ntop(is_ipv4 ? AF_INET : AF_INET6, ns_rr_rdata(record), service->address, sizeof service->address);
+        }
+    }
+}
+
 // Parses the SRV records in a DNS response.
 static int records(const unsigned char *answer, int length, struct peercache_service *services, int max, const char **reason) {
     ns_msg message;
@@ -58,6 +74,7 @@ static int records(const unsigned char *answer, int length, struct peercache_ser
         if (found < max) services[found] = service;
         found += 1;
     }
+    attach_addresses(&message, services, found < max ? found : max);
     return found;
 }
 

@@ -63,12 +63,8 @@ extension CachePeerConfiguration.Discovery {
         guard case .dns(let name, let port) = kind, let port = UInt16(exactly: port) else { return nil }
         let isIPAddress = (try? SocketAddress(ipAddress: name, port: Int(port))) != nil
         guard !isIPAddress else { return nil }
-        return {
-            // The records have all ports of the service, and only the configured one is the peer port.
-            try await AddressResolver.services(of: name, within: Self.uncachedLookupTimeout) { host, _ in
-                try AddressResolver.systemLookUp(host, port)
-            }
-        }
+        let lookup = UncachedLookup(name: name, port: port)
+        return { try await lookup.addresses(within: Self.uncachedLookupTimeout) }
     }
 
     private static func parse(_ texts: [String]) throws(PeerCacheError) -> [PeerAddress] {

@@ -16,8 +16,8 @@ extension AddressResolver {
     /// The result of `peercache_services` if the name or its records do not exist.
     private static let unknownServiceCode: CInt = -2
 
-    /// Returns the host names and ports in a service's SRV records.
-    static func serviceTargets(of name: String, serverPort: UInt16) throws -> [PeerAddress] {
+    /// Queries a service's SRV records, which blocks the thread.
+    static func queryServiceRecords(of name: String, serverPort: UInt16) throws -> [ServiceRecord] {
         var records = [peercache_service](repeating: peercache_service(), count: servicesMax)
         var reason: UnsafePointer<CChar>?
         let found = peercache_services(name, serverPort, &records, CInt(servicesMax), &reason)
@@ -25,11 +25,13 @@ extension AddressResolver {
             let description = reason.map { String(cString: $0) }
             throw AddressResolutionError(host: name, reason: description ?? "unknown", isNameUnknown: found == unknownServiceCode)
         }
-        return records.prefix(Int(found)).map { PeerAddress(host: targetName($0), port: $0.port) }
+        return records.prefix(Int(found)).map(serviceRecord)
     }
 
-    private static func targetName(_ record: peercache_service) -> String {
-        withUnsafeBytes(of: record.target, string(fromNullTerminated:))
+    private static func serviceRecord(_ record: peercache_service) -> ServiceRecord {
+        let name = withUnsafeBytes(of: record.target, string(fromNullTerminated:))
+        let address = withUnsafeBytes(of: record.address, string(fromNullTerminated:))
+        return ServiceRecord(target: PeerAddress(host: name, port: record.port), attachedHost: address.isEmpty ? nil : address)
     }
 
     private static func string(fromNullTerminated buffer: UnsafeRawBufferPointer) -> String {

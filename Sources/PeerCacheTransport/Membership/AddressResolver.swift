@@ -7,6 +7,12 @@ package import PeerCacheCore
 package enum AddressResolver {
     package typealias LookUp = @Sendable (_ host: String, _ port: UInt16) throws -> [PeerAddress]
 
+    struct ServiceRecord: Sendable {
+        var target: PeerAddress
+        /// The target's IP address, if the name server has sent one with the record.
+        var attachedHost: String?
+    }
+
     /// The timeout for one resolution. For a service, it covers the lookup of the SRV records and of all their targets.
     package static let lookupTimeout = Duration.seconds(5)
     /// The number of lookups that can block at the same time.
@@ -76,14 +82,19 @@ package enum AddressResolver {
         lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
+        let records = try await serviceRecords(of: name, serverPort: serverPort, until: deadline)
+        return try await addresses(of: records.map(\.target), until: deadline, lookUp: lookUp)
+    }
+
+    static func serviceRecords(of name: String, serverPort: UInt16, until deadline: ContinuousClock.Instant) async throws -> [ServiceRecord]
+    {
         let results = await runConcurrently([name], until: deadline) { name in
-            try serviceTargets(of: name, serverPort: serverPort)
+            try queryServiceRecords(of: name, serverPort: serverPort)
         }
         guard let result = results[0] else {
             throw AddressResolutionError.timedOut(name)
         }
-        let targets = try result.get()
-        return try await addresses(of: targets, until: deadline, lookUp: lookUp)
+        return try result.get()
     }
 
     /// Runs the blocking `work` on the thread pool for each input. Inputs for which `known` returns a result are skipped. Returns the

@@ -7,19 +7,25 @@ final class NameServer: ChannelInboundHandler {
     typealias Answer = (targets: [(port: UInt16, name: String)], code: UInt8)
 
     private let answer: @Sendable () -> Answer
+    /// The IPv4 or IPv6 addresses for the additional section, by name.
+    private let attached: [String: [UInt8]]
 
-    private init(_ answer: @escaping @Sendable () -> Answer) {
+    private init(_ answer: @escaping @Sendable () -> Answer, attached: [String: [UInt8]]) {
         self.answer = answer
+        self.attached = attached
     }
 
     /// Runs a server for the duration of `body`, which receives its port.
     static func run<Result>(
         answering answer: @escaping @Sendable () -> Answer,
+        attaching attached: [String: [UInt8]] = [:],
         _ body: (UInt16) async throws -> Result
     ) async throws -> Result {
         let server = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(NameServer(answer)) }
+                channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandler(NameServer(answer, attached: attached))
+                }
             }
             .bind(host: "127.0.0.1", port: 0).get()
         do {
@@ -47,7 +53,7 @@ final class NameServer: ChannelInboundHandler {
         var answer = ByteBuffer()
         answer.writeInteger(id)
         answer.writeInteger(UInt16(0x8180) | UInt16(code))
-        for count in [1, UInt16(targets.count), 0, 0] {
+        for count in [1, UInt16(targets.count), 0, UInt16(attached.count)] {
             answer.writeInteger(count)
         }
         answer.writeBytes(bytes[..<(end + 5)])
@@ -56,11 +62,7 @@ final class NameServer: ChannelInboundHandler {
             for number in [UInt16(10), 20, target.port] {
                 record.writeInteger(number)
             }
-            for label in target.name.split(separator: ".") {
-                record.writeInteger(UInt8(label.utf8.count))
-                record.writeString(String(label))
-            }
-            record.writeInteger(UInt8(0))
+            Self.write(name: target.name, to: &record)
             for number in [UInt16(0xC00C), 33, 1] {
                 answer.writeInteger(number)
             }
@@ -68,6 +70,20 @@ final class NameServer: ChannelInboundHandler {
             answer.writeInteger(UInt16(record.readableBytes))
             answer.writeBuffer(&record)
         }
+        for (name, address) in attached {
+            let type: UInt16 = address.count == 4 ? 1 : 28  // A or AAAA
+            Self.write(name: name, to: &answer)
+            answer.writeMultipleIntegers(type, UInt16(1), UInt32(30), UInt16(address.count))
+            answer.writeBytes(address)
+        }
         context.writeAndFlush(NIOAny(AddressedEnvelope(remoteAddress: question.remoteAddress, data: answer)), promise: nil)
+    }
+
+    private static func write(name: String, to buffer: inout ByteBuffer) {
+        for label in name.split(separator: ".") {
+            buffer.writeInteger(UInt8(label.utf8.count))
+            buffer.writeString(String(label))
+        }
+        buffer.writeInteger(UInt8(0))
     }
 }
