@@ -189,10 +189,11 @@ package struct Freshness: Sendable {
         return involved.isDisjoint(with: fault.victims)
     }
 
-    /// A local load does not hear of a key's invalidation, even of a confirmed one. It does hear of tags, which reach every peer.
-    private func sharesEarlierLocalLoad(_ read: Call, than change: Call) -> Bool {
-        guard !changesReachEveryPeer, let loadStart = read.sharedLoadStart else { return false }
-        return loadStart <= change.end && read.start <= loadStart + nearFor
+    /// A confirmed invalidation of a key does not reach an instance that has given up on the sick owner and loads locally. One of a tag does.
+    private func sharesLocalLoad(_ read: Call, startedBefore change: Call, in fault: Episode) -> Bool {
+        guard change.operation.kind == .confirmedInvalidation, !changesReachEveryPeer else { return false }
+        guard let loadStart = read.sharedLoadStart, let owners = read.owners, !owners.isDisjoint(with: fault.victims) else { return false }
+        return loadStart <= change.start && read.start <= loadStart + nearFor
     }
 
     private func allowsStaleRead(_ fault: Episode, of change: Call, by read: Call, in history: History) -> Bool {
@@ -200,7 +201,7 @@ package struct Freshness: Sendable {
             return false
         }
         guard !spares(fault, change, read), !mustReload(after: fault, change, read) else { return false }
-        if sharesEarlierLocalLoad(read, than: change) {
+        if sharesLocalLoad(read, startedBefore: change, in: fault) {
             return true
         }
         let isWriterVictim = fault.victims.contains(change.instance)
