@@ -29,17 +29,17 @@ extension PeerTransport {
         guard let discovery = configuration.discovery else { return }
         var hasFailed = false
         var uncachedPauseEnd = MonotonicTime.distantPast
-        var isLeaving = false
+        var caller = UncachedLookup.Caller.newPeer
         for await _ in discoveryRequests {
-            if !isLeaving, let view, view.member(view.me)?.status == .leaving {
-                isLeaving = true
+            if caller == .newPeer, let view, view.member(view.me)?.status == .leaving {
+                caller = .leavingPeer
                 uncachedPauseEnd = ClusterClock.monotonicNow + Self.successorListingTime
             }
             do {
                 let found = try await discover(using: discovery)
                 hasFailed = false
                 await confirmAddress(discovered: found)
-                let uncached = await discoverUncachedIfNeeded(pausedUntil: &uncachedPauseEnd)
+                let uncached = await discoverUncachedIfNeeded(for: caller, pausedUntil: &uncachedPauseEnd)
                 membership?.handle(.discovered(found + uncached, failed: false))
             } catch {
                 if Task.isCancelled {
@@ -47,7 +47,7 @@ extension PeerTransport {
                 }
                 // "No such name" is cached too, if a lookup comes between the removal of the old instances and the listing of a new one.
                 if (error as? AddressResolutionError)?.isNameUnknown == true {
-                    let uncached = await discoverUncachedIfNeeded(pausedUntil: &uncachedPauseEnd)
+                    let uncached = await discoverUncachedIfNeeded(for: caller, pausedUntil: &uncachedPauseEnd)
                     if !uncached.isEmpty {
                         membership?.handle(.discovered(uncached, failed: false))
                         continue
@@ -61,12 +61,15 @@ extension PeerTransport {
     }
 
     /// Returns further addresses if the ordinary result may be stale. Errors are ignored, because most name servers have no such records.
-    private func discoverUncachedIfNeeded(pausedUntil pauseEnd: inout MonotonicTime) async -> [PeerAddress] {
+    private func discoverUncachedIfNeeded(
+        for caller: UncachedLookup.Caller,
+        pausedUntil pauseEnd: inout MonotonicTime
+    ) async -> [PeerAddress] {
         guard ClusterClock.monotonicNow >= pauseEnd else { return [] }
         guard let source = configuration.uncachedDiscovery, membership?.needsUncachedDiscovery == true else { return [] }
         let found: [PeerAddress]
         do {
-            found = try await source()
+            found = try await source(caller)
         } catch {
             let resolutionError = error as? AddressResolutionError
             found = resolutionError?.found ?? []

@@ -28,7 +28,7 @@ package struct TransportConfiguration: Sendable {
     package var record: MemberRecord
     package var discovery: DiscoverySource?
     /// Finds the same peers with a query that is rarely made, so that a name server is unlikely to have cached its response.
-    package var uncachedDiscovery: DiscoverySource?
+    package var uncachedDiscovery: UncachedLookup.Source?
     /// The names of regions that run their own clusters. Peers from these regions must not join this cluster.
     package var otherRegions: Set<String> = []
     /// The timeout for discovery. If discovery takes longer, it is cancelled and retried later.

@@ -49,8 +49,12 @@ static void attach_addresses(ns_msg *message, struct peercache_service *services
         int is_ipv6 = ns_rr_type(record) == ns_t_aaaa && ns_rr_rdlen(record) == sizeof(struct in6_addr);
         if (!is_ipv4 && !is_ipv6) continue;
         for (struct peercache_service *service = services; service < services + count; service += 1) {
-            if (service->address[0] != 0 || strcasecmp(service->target, ns_rr_name(record)) != 0) continue;
-            inet_ntop(is_ipv4 ? AF_INET : AF_INET6, ns_rr_rdata(record), service->address, sizeof service->address);
+            if (strcasecmp(service->target, ns_rr_name(record)) != 0) continue;
+            if (is_ipv4) {
+                inet_ntop(AF_INET, ns_rr_rdata(record), service->ipv4, sizeof service->ipv4);
+            } else {
+                inet_ntop(AF_INET6, ns_rr_rdata(record), service->ipv6, sizeof service->ipv6);
+            }
         }
     }
 }

@@ -59,12 +59,12 @@ extension CachePeerConfiguration.Discovery {
     }
 
     /// Looks up the SRV records of the `.dns` name. Kubernetes lists the same pods there, but caches that response separately.
-    var uncachedSource: DiscoverySource? {
+    var uncachedSource: UncachedLookup.Source? {
         guard case .dns(let name, let port) = kind, let port = UInt16(exactly: port) else { return nil }
         let isIPAddress = (try? SocketAddress(ipAddress: name, port: Int(port))) != nil
         guard !isIPAddress else { return nil }
         let lookup = UncachedLookup(name: name, port: port)
-        return { try await lookup.addresses(within: Self.uncachedLookupTimeout) }
+        return { caller in try await lookup.addresses(for: caller, within: Self.uncachedLookupTimeout) }
     }
 
     private static func parse(_ texts: [String]) throws(PeerCacheError) -> [PeerAddress] {

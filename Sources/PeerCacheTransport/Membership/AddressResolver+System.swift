@@ -30,8 +30,9 @@ extension AddressResolver {
 
     private static func serviceRecord(_ record: peercache_service) -> ServiceRecord {
         let name = withUnsafeBytes(of: record.target, string(fromNullTerminated:))
-        let address = withUnsafeBytes(of: record.address, string(fromNullTerminated:))
-        return ServiceRecord(target: PeerAddress(host: name, port: record.port), attachedHost: address.isEmpty ? nil : address)
+        let ipv4 = withUnsafeBytes(of: record.ipv4, string(fromNullTerminated:))
+        let ipv6 = withUnsafeBytes(of: record.ipv6, string(fromNullTerminated:))
+        return ServiceRecord(target: PeerAddress(host: name, port: record.port), attachedHosts: [ipv4, ipv6].filter { !$0.isEmpty })
     }
 
     private static func string(fromNullTerminated buffer: UnsafeRawBufferPointer) -> String {

@@ -9,8 +9,8 @@ package enum AddressResolver {
 
     struct ServiceRecord: Sendable {
         var target: PeerAddress
-        /// The target's IP address, if the name server has sent one with the record.
-        var attachedHost: String?
+        /// The target's IP addresses that the name server has sent with the record, at most one of each IP version.
+        var attachedHosts: [String]
     }
 
     /// The timeout for one resolution. For a service, it covers the lookup of the SRV records and of all their targets.

@@ -3,9 +3,17 @@ package import PeerCacheCore
 /// Finds the pods behind a DNS name whose cached addresses are all dead, by asking for the name's SRV records.
 ///
 /// The name server caches that response too, and each target's name separately. A lookup therefore starts with the addresses that come with
-/// the records. It resolves the targets only if it gets the same addresses again, which leaves their names uncached for the next rollout
-/// (`membership.md, "Stale DNS responses"`).
+/// the records. It resolves their targets once it gets the same addresses again, which usually leaves those names uncached for the next
+/// rollout (`membership.md, "Stale DNS responses"`).
 package final class UncachedLookup: Sendable {
+    package typealias Source = @Sendable (Caller) async throws -> [PeerAddress]
+
+    package enum Caller: Sendable {
+        case newPeer
+        /// A peer that looks for a successor. It resolves the targets at once, because it may give up before its next lookup.
+        case leavingPeer
+    }
+
     private let name: String
     private let port: UInt16
     private let serverPort: UInt16
@@ -27,15 +35,16 @@ package final class UncachedLookup: Sendable {
         self.lookUp = lookUp
     }
 
-    package func addresses(within limit: Duration) async throws -> [PeerAddress] {
+    package func addresses(for caller: Caller, within limit: Duration) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
         let records = try await AddressResolver.serviceRecords(of: name, serverPort: serverPort, until: deadline)
-        let attached = records.compactMap(\.attachedHost).map { PeerAddress(host: $0, port: port) }
+        let attached = records.flatMap(\.attachedHosts).map { PeerAddress(host: $0, port: port) }
         let isRepeated = previousAddresses.withLock { previous in
             defer { previous = Set(attached) }
             return previous == Set(attached)
         }
-        let recordsToResolve = isRepeated ? records : records.filter { $0.attachedHost == nil }
+        let resolvesAllTargets = isRepeated || caller == .leavingPeer
+        let recordsToResolve = resolvesAllTargets ? records : records.filter(\.attachedHosts.isEmpty)
         let targets = recordsToResolve.map { PeerAddress(host: $0.target.host, port: port) }
         return try await AddressResolver.addresses(of: targets + attached, until: deadline, lookUp: lookUp)
     }

@@ -5,12 +5,13 @@ import NIOPosix
 final class NameServer: ChannelInboundHandler {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
     typealias Answer = (targets: [(port: UInt16, name: String)], code: UInt8)
+    /// An IPv4 or IPv6 address for the additional section.
+    typealias Attachment = (name: String, address: [UInt8])
 
     private let answer: @Sendable () -> Answer
-    /// The IPv4 or IPv6 addresses for the additional section, by name.
-    private let attached: [String: [UInt8]]
+    private let attached: [Attachment]
 
-    private init(_ answer: @escaping @Sendable () -> Answer, attached: [String: [UInt8]]) {
+    private init(_ answer: @escaping @Sendable () -> Answer, attached: [Attachment]) {
         self.answer = answer
         self.attached = attached
     }
@@ -18,7 +19,7 @@ final class NameServer: ChannelInboundHandler {
     /// Runs a server for the duration of `body`, which receives its port.
     static func run<Result>(
         answering answer: @escaping @Sendable () -> Answer,
-        attaching attached: [String: [UInt8]] = [:],
+        attaching attached: [Attachment] = [],
         _ body: (UInt16) async throws -> Result
     ) async throws -> Result {
         let server = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)

@@ -13,7 +13,7 @@ import Testing
             $0.advertisedHost = "pod-2.test"
             $0.gossip.expectsOwnAddressInDiscovery = true
             $0.discovery = { [gone.address] }
-            $0.uncachedDiscovery = uncached
+            $0.uncachedDiscovery = { _ in try await uncached() }
         }
     }
 
@@ -30,7 +30,7 @@ import Testing
         let successor = try await TransportFixture(PeerID(high: 3, low: 3))
         let leaver = try await TransportFixture(PeerID(high: 2, low: 2)) {
             $0.discovery = { throw AddressResolutionError(host: "peers.test", reason: "no such name", isNameUnknown: true) }
-            $0.uncachedDiscovery = { [PeerAddress(host: "localhost", port: successor.port)] }
+            $0.uncachedDiscovery = { caller in caller == .leavingPeer ? [PeerAddress(host: "localhost", port: successor.port)] : [] }
         }
         leaver.transport.leave()
         #expect(try await eventually { successor.transport.view?.members.count == 2 })
