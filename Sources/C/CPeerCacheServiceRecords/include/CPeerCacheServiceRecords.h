@@ -8,7 +8,8 @@ struct peercache_service {
     uint16_t priority, weight, port;
     char target[256];
     // The target's addresses, or empty strings if the response lists none. The sizes are INET_ADDRSTRLEN and INET6_ADDRSTRLEN.
-    char ipv4[16], ipv6[46];
+    char ipv4[16];
+    char ipv6[46];
 };
 
 // Looks up the SRV records of a name, blocking the thread. Stores up to `max` records and returns the total number. Returns -2 if the name or
