@@ -64,7 +64,7 @@ package struct ReplicaPermits: Sendable {
         revokeAll()
         for (interest, checkpoint) in zip(request.interests, checkpoints) where checkpoint > .zero {
             guard let index = entries.firstIndex(where: { $0.interest == interest }) else { continue }
-            let expires = interest.needsReadLease ? readLeaseEnd : sentAt + interest.nearFor
+            let expires = interest.needsReadLease ? readLeaseEnd : sentAt + interest.lifetime
             entries[index].permit = Permit(checkpoint: checkpoint, placement: request.placement, expires: expires)
         }
     }

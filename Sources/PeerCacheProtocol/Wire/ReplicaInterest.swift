@@ -6,6 +6,8 @@ package import PeerCacheCore
 package struct ReplicaInterest: Hashable, Sendable {
     /// The maximum number of interests in one renewal.
     package static let countMax = 256
+    /// A longer `nearFor` does not prolong a permit, because every write in the replica's slots waits for it until the permit has ended.
+    private static let lifetimeMax = TimeSpan.seconds(1)
 
     package let cache: [UInt8]
     /// The owner compares the fingerprint and `copies` with its own, because the replica otherwise does not receive all writes.
@@ -25,7 +27,7 @@ package struct ReplicaInterest: Hashable, Sendable {
     }
 
     /// The longest time for which one confirmation lets the replica use a value.
-    package var lifetime: TimeSpan { needsReadLease ? NearLease.readLeaseMax : nearFor }
+    package var lifetime: TimeSpan { needsReadLease ? NearLease.readLeaseMax : min(nearFor, Self.lifetimeMax) }
 
     static func decode(_ message: Peercache__ReplicaInterest) throws(WireError) -> Self {
         let cache = try WireDecoder.cacheName(message.cache)

@@ -104,6 +104,20 @@ import Testing
         }
     }
 
+    @Test func longNearForDoesNotProlongASubscription() async throws {
+        try await withCluster(of: 3) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions(copies: 3, nearFor: .hours(1)))
+            try await cluster.warmUp()
+            try await ClusterClock.sleep(for: .seconds(12))
+            try cluster.setLink(isBlocked: true)
+            let duration = try await NearCluster.duration { try await cluster.owner.set(cluster.key, "new") }
+            #expect(duration < .milliseconds(10))
+            #expect(cluster.owner.untyped.nearCache.subscribers.isEmpty)
+            #expect(cluster.ownCopy(of: cluster.key) == nil)
+            try cluster.setLink(isBlocked: false)
+        }
+    }
+
     // MARK: What the reads count for
 
     @Test func readsTriggerRefreshes() async throws {
@@ -143,6 +157,22 @@ import Testing
             }
             #expect(cluster.isStored(cluster.key, on: 0))
             #expect(!cluster.isStored(cluster.keys[1], on: 0))
+        }
+    }
+
+    @Test func replicaDropsACopyThatTheOwnerHasEvicted() async throws {
+        try await withCluster(of: 2) { peers in
+            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            try await cluster.warmUp()
+            let untyped = cluster.owner.untyped
+            let key = untyped.descriptor.key(cluster.key.keyBytes)
+            let stamp = untyped.entries.knownStamp(key)
+            _ = key.withView { untyped.entries.store.drop(untyped.descriptor.id(key.hash), $0.bytes.bytes, below: stamp.successor) }
+            try #require(!cluster.isStored(cluster.key, on: 0))
+
+            #expect(cluster.ownCopy(of: cluster.key) == "old")
+            try await ClusterClock.sleep(for: .milliseconds(500))
+            #expect(!cluster.isStored(cluster.key, on: 1))
         }
     }
 
