@@ -23,7 +23,7 @@ extension EverywhereValue {
             return .notRegistered
         case .rejected(.incompatible):
             return reportIncompatible(with: other)
-        case .unanswered(.overloaded):
+        case .unanswered(.overloaded), .unanswered(.responseTooLarge):
             warnOnceOfOverload(with: other)
             return .none
         default:

@@ -11,6 +11,11 @@ extension CacheDescriptor {
                 "Too many requests or bytes are queued or in flight to peer \(other). Send less at once, or raise `memory`, an eighth of "
                     + "which is reserved for data in flight."
             )
+        case .unanswered(.responseTooLarge):
+            EngineError(
+                .overloaded,
+                "Peer \(other) has a value that is too large for this peer. Give all peers the same `memory` and `limits.valueBytesMax`."
+            )
         case .loadFailed(let text):
             EngineError(.loadFailed, "The loader of cache \"\(name)\" threw on peer \(other): \(text)")
         case .timedOut(let text):

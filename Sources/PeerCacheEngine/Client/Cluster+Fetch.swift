@@ -3,7 +3,7 @@ package enum FetchResult {
     case found(FoundValue)
     /// The peer has no value. The stamp is the peer's latest known stamp for the key, which covers removals and evictions.
     case absent(Stamp)
-    /// The peer will never send the value, for example because it registered the cache with different types.
+    /// The value will never arrive, for example because the peers have different types or size limits.
     case refused
     case unknown
 }
@@ -28,7 +28,7 @@ extension Cluster {
             .found(found)
         case .absent(let known, _, _) where clock.accepts(known):
             .absent(known)
-        case .noLoader, .rejected(.incompatible), .rejected(.valueTooLarge):
+        case .noLoader, .rejected(.incompatible), .rejected(.valueTooLarge), .unanswered(.responseTooLarge):
             .refused
         default:
             .unknown

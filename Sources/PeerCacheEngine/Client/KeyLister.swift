@@ -173,7 +173,8 @@ package final class KeyLister: Sendable {
             return body.withUnsafeReadableBytes { try? WireListing($0) }
         case .noLoader:
             return WireListing(next: BucketIndex.count)  // The member does not know the cache, so it has stored nothing.
-        case .rejected(.unsupported), .rejected(.incompatible), .unanswered(.cancelled), .unanswered(.overloaded):
+        case .rejected(.unsupported), .rejected(.incompatible), .unanswered(.cancelled), .unanswered(.overloaded),
+            .unanswered(.responseTooLarge):
             throw cache.error(of: response, from: member)
         default:
             return nil

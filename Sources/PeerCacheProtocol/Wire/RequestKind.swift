@@ -91,10 +91,13 @@ package enum RequestKind: UInt32, Sendable {
     /// Removes a cache that no process uses any more. The payload is a ``RetirementStep``. The response is `conflict` if it is in use.
     case retireCache = 93
 
-    /// Whether the request's payload is an application value.
-    package var carriesValue: Bool {
+    /// Whether the receiver's size limit for application values applies to a payload that has arrived in one piece.
+    ///
+    /// It does not apply to `replicate`, because the owner has already accepted that write and may not wait for a response. A replica that
+    /// refused it would keep the older value, and still count as in sync.
+    package var hasLimitedValue: Bool {
         switch self {
-        case .set, .replicate, .quorumStore, .endLease, .compareAndSet, .offerNear:
+        case .set, .quorumStore, .endLease, .compareAndSet, .offerNear:
             true
         default:
             false

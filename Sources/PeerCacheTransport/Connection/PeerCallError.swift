@@ -6,6 +6,8 @@ package enum PeerCallError: Error, Hashable, Sendable {
     case closed
     /// One of the connection's queues is full. The request was not sent.
     case overloaded
+    /// The response's value exceeds this peer's size limit, which is lower than the sender's. A retry would fail too.
+    case responseTooLarge
     /// The calling task was cancelled.
     case cancelled
     /// There is no connection to the peer. The request was not sent.

@@ -71,7 +71,7 @@ extension PeerChannelHandler {
             beginAssembly(of: request, on: connection)
             return
         }
-        if request.kind.carriesValue, request.value.count > transport.limits.valueBytesMax {
+        if request.kind.hasLimitedValue, request.value.count > transport.limits.valueBytesMax {
             reject(request.id, with: .valueTooLarge, on: connection)
             return
         }
@@ -110,6 +110,10 @@ extension PeerChannelHandler {
         }
         // Do not buffer a value that no caller is waiting for.
         guard connection.isAwaitingResponse(wire.id) else { return }
+        guard wire.chunkedBytes <= UInt64(transport.limits.valueBytesMax) else {
+            connection.discardResponse(to: wire.id, because: .responseTooLarge)
+            return
+        }
         // Drop incomplete responses whose callers have given up, because the sender no longer counts them against its memory budget.
         assembly.dropResponses { !connection.isAwaitingResponse($0) }
         let isAccepted = assembly.begin(
@@ -119,7 +123,7 @@ extension PeerChannelHandler {
             now: ClusterClock.monotonicNow
         )
         if !isAccepted {
-            connection.discardResponse(to: wire.id)
+            connection.discardResponse(to: wire.id, because: .overloaded)
         }
     }
 

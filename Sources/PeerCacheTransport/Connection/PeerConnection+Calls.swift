@@ -239,9 +239,9 @@ extension PeerConnection {
         call.resume(returning: Response(wire, assembledValue: assembledValue, to: call.requestKind))
     }
 
-    /// Fails a call whose response has arrived, but is too large to buffer.
-    func discardResponse(to id: UInt64) {
-        takeAnsweredCall(id)?.resume(returning: .unanswered(.overloaded))
+    /// Fails a call whose response has arrived, but cannot be buffered.
+    func discardResponse(to id: UInt64, because reason: PeerCallError) {
+        takeAnsweredCall(id)?.resume(returning: .unanswered(reason))
     }
 
     private func takeAnsweredCall(_ id: UInt64) -> PendingCall? {

@@ -146,6 +146,40 @@ import Testing
         }
     }
 
+    /// A deploy that raises `limits.valueBytesMax` or `memory` gives the owner a higher limit than its replica. The second size needs chunks.
+    @Test(arguments: [10_000, 600_000], [CacheOptions(), .cacheOnly()])
+    func copyIsNotReadAfterAWriteAboveTheReplicasLimit(byteCount: Int, options: CacheOptions) async throws {
+        let peerCount = Lock(0)
+        let limitSecondPeer: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            let position = peerCount.withLock { count in
+                count += 1
+                return count
+            }
+            if position == 2 {
+                configuration.limits.valueBytesMax = 1_000
+            }
+        }
+        try await withCluster(of: 3, configure: limitSecondPeer) { peers in
+            try #require(peers[1].valueBytesMax == 1_000)
+            let cluster = try await ReplicaCluster(peers, options: options)
+            try await cluster.warmUp()
+            // The owner asks for no acknowledgement of another peer's small write, so the replica cannot report a refusal.
+            try await cluster.caches[2].set(cluster.key, String(repeating: "x", count: byteCount))
+            var staleCount = 0
+            for _ in 0..<500 {
+                staleCount += cluster.ownCopy(of: cluster.key) == "old" ? 1 : 0
+                _ = cluster.ownCopy(of: cluster.keys[1])
+                try await ClusterClock.sleep(for: .milliseconds(10))
+            }
+            #expect(staleCount == 0)
+
+            let untyped = cluster.replica.untyped
+            let slot = untyped.descriptor.key(cluster.key.keyBytes).slot
+            try await eventually("the replica is in sync again") { untyped.owner.replicator.isInSync(slot) }
+            #expect(cluster.ownCopy(of: cluster.key) != "old")
+        }
+    }
+
     /// The replica does not hear from the caller, and it has never been a reader of the owner.
     @Test(arguments: [false, true]) func copyIsNotReadAfterAMissedBulkRemoval(byTag: Bool) async throws {
         try await withCluster(of: 3) { peers in
