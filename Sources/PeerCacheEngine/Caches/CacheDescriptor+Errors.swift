@@ -34,7 +34,7 @@ extension CacheDescriptor {
                 "Peer \(other) runs an older version of PeerCache that does not support this operation. Upgrade it."
             )
         case .rejected(.valueTooLarge):
-            EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large.")
+            EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large. Raise `limits.valueBytesMax` or `memory` on it.")
         case .noLoader:
             EngineError(.incompatibleCache, "Peer \(other) has not registered cache \"\(name)\". Register the same caches on all peers.")
         case .rejected(.shuttingDown):
