@@ -8,8 +8,8 @@ extension Cache {
     ///
     /// Only one caller in the cluster runs `load` for a key, and concurrent callers share the result. If that caller is cancelled or dies,
     /// a waiting caller runs its own closure. If `load` takes more than half of ``CacheOptions/loadTimeout``, a second caller may also
-    /// start its closure (`LoaderReference.md, "Second loads"`). If the key is written or removed during the load, the loaded value is not
-    /// stored. If `load` returns nil in a cancelled task, the other callers do not receive that nil.
+    /// start its closure (`docs/reference/loaders.md, "Second loads"`). If the key is written or removed during the load, the loaded value
+    /// is not stored. If `load` returns nil in a cancelled task, the other callers do not receive that nil.
     ///
     /// A caller on another instance also runs its own closure if `load` throws, or takes far longer than usual. `load` must
     /// therefore be safe to repeat, unless you turn ``CacheOptions/allowsSecondLoads`` off.

@@ -6,7 +6,7 @@ extension Cache {
     ///
     /// After this returns, no serving peer returns the old value or a value derived from it. The near caches, the replicas and the tier
     /// have the removal, and no running load can store the old value. Other regions are notified, but the call does not wait for them.
-    /// See `InvalidationReference.md, "Confirmed invalidations"` for the exceptions.
+    /// See `docs/reference/invalidation.md, "Confirmed invalidations"` for the exceptions.
     ///
     /// - Throws: ``PeerCacheError`` as soon as a peer that has to confirm is slow or unreachable, if the tier is down, or if this peer is
     ///   in a minority. The healthy peers still receive the invalidation. It is not retried in the background, so repeat the call.

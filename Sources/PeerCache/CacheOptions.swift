@@ -110,7 +110,7 @@ public struct CacheOptions: Sendable, Hashable {
     /// `getOrLoad` closure must be safe to repeat.
     ///
     /// Turn this off for work such as spending a single-use token. Readers then wait for a stuck load until ``loadTimeout``, and throw.
-    /// A crash, a deploy or an invalidation can still repeat a load (`LoaderReference.md, "Turning second loads off"`).
+    /// A crash, a deploy or an invalidation can still repeat a load (`docs/reference/loaders.md, "Turning second loads off"`).
     public var allowsSecondLoads: Bool
     /// The names of the caches in ``dependsOn``.
     package var inputNames: [String] = []

@@ -10,7 +10,7 @@ extension CachePeer {
     /// ```
     ///
     /// Use it only for code that never blocks and computes little, because everything else on that event loop has to wait, including
-    /// requests from other peers (<doc:TaskExecutors>). Each access returns an executor for the next event loop.
+    /// requests from other peers (`docs/reference/task-executors.md`). Each access returns an executor for the next event loop.
     public var taskExecutor: any TaskExecutor { EventLoopExecutor(eventLoop: configuration.eventLoopGroup.next()) }
 }
 

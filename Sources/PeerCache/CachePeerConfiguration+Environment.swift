@@ -8,7 +8,8 @@ internal import Foundation
 #endif
 
 extension CachePeerConfiguration {
-    /// Returns a configuration for both development and production, which it reads from the `PEERCACHE_` variables (`docs/environment.md`).
+    /// Returns a configuration for both development and production, which it reads from the `PEERCACHE_` variables
+    /// (`docs/reference/environment.md`).
     ///
     /// ```swift
     /// let peer = try CachePeer(configuration: .fromEnvironment(cluster: "shop"))

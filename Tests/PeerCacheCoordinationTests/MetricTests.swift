@@ -15,7 +15,7 @@ import Testing
         _ = peer.singleton("a") {}
         _ = peer.channel("a", message: Int.self)
         _ = peer.changeFeed("a", fetch: { _, _ in [] }, acknowledge: { _ in })
-        let path = #filePath.replacing(/Tests.PeerCacheCoordinationTests.+/, with: "Sources/PeerCache/Documentation.docc/Metrics.md")
+        let path = #filePath.replacing(/Tests.PeerCacheCoordinationTests.+/, with: "docs/reference/metrics.md")
         let page = try String(contentsOfFile: path, encoding: .utf8)
         let metrics = peer.statistics.pluginMetrics
         #expect(metrics.count == 22)

@@ -55,7 +55,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
 }
 
 extension CachePeer {
-    /// Registers a value that one instance loads and every instance reads like a variable. See <doc:EverywhereReference>.
+    /// Registers a value that one instance loads and every instance reads like a variable. See `docs/reference/everywhere.md`.
     ///
     /// The peer is not ready (``readiness``) until it has the value. If the loader fails, the last value remains available, even to new
     /// instances. The value is kept both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``. Any class

@@ -1,6 +1,7 @@
 public import NIOCore
 
-/// A cache with string keys that stores values of any `Codable` type, for adapters to a framework's cache interface (<doc:Adapters>).
+/// A cache with string keys that stores values of any `Codable` type, for adapters to a framework's cache interface
+/// (`docs/reference/adapters.md`).
 ///
 /// ```swift
 /// let store = CodableStore(peer)

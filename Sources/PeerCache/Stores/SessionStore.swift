@@ -1,7 +1,7 @@
 internal import NIOCore
 internal import PeerCacheEngine
 
-/// Stores the sessions of a web framework, so that all instances share them (<doc:Adapters>).
+/// Stores the sessions of a web framework, so that all instances share them (`docs/reference/adapters.md`).
 ///
 /// ```swift
 /// let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(3_600)))

@@ -318,7 +318,7 @@ import PeerCacheTestTraits
 
     @Test func manualListsAllCommands() throws {
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..").standardized
-        let file = root.appendingPathComponent("Sources/PeerCacheRedis/Documentation.docc/RedisCommands.md")
+        let file = root.appendingPathComponent("docs/reference/redis-commands.md")
         let page = try String(contentsOf: file, encoding: .utf8)
         let table = page.components(separatedBy: "<!-- The tests compare")[1].components(separatedBy: "\n\n")[0]
         #expect(

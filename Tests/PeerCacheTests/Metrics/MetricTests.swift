@@ -36,7 +36,7 @@ import PeerCacheTestTraits
     }
 
     @Test func everyMetricIsDocumented() throws {
-        let path = #filePath.replacing(/Tests.PeerCacheTests.+/, with: "Sources/PeerCache/Documentation.docc/Metrics.md")
+        let path = #filePath.replacing(/Tests.PeerCacheTests.+/, with: "docs/reference/metrics.md")
         let page = try String(contentsOfFile: path, encoding: .utf8)
         for metric in Metric.all {
             #expect(page.contains("`\(metric.name)`"), "\(metric.name)")

@@ -53,7 +53,7 @@ package struct History: Sendable {
     }
 
     /// Whether two instances may have acknowledged a write between them before they noticed that they were cut off. The majority then
-    /// takes over without the write (`FailureReference.md`).
+    /// takes over without the write (`docs/reference/failures.md`).
     func mayBeStranded(_ write: Call) -> Bool {
         endOfStrandedWrites(like: write) != nil
     }
