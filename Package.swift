@@ -228,6 +228,11 @@ let testTargets: [Target] = [
     tests(of: "PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")),
     tests(of: "PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTestSupport", nio("NIOEmbedded"), nio("NIOPosix")),
     .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node", "PeerCacheTestTraits"]),
+    // Runs the samples of the manual, except those that use Hummingbird.
+    .testTarget(
+        name: "PeerCacheManualTests",
+        dependencies: ["PeerCacheCoordination", "PeerCacheRedis", "PeerCacheTestSupport", "PeerCacheTestTraits"]
+    ),
     .testTarget(
         name: "PeerCacheProcessTests",
         dependencies: sockets + ["PeerCacheSimulation", "PeerCacheTesting", "PeerCacheWireSamples"],
