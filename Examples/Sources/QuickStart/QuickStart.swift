@@ -10,19 +10,19 @@ struct User: Codable, Sendable {
 struct QuickStart {
     static func main() async throws {
         // Without PEERCACHE_ variables, the peer finds other instances on this machine. In production, the variables list its peers.
-        let peer = try CachePeer(configuration: .fromEnvironment(cluster: "quick-start"))
+        let process = try CacheProcess(cluster: "quick-start")
 
         // The loader runs on the first caller's instance, once for the whole cluster, no matter how many callers are waiting. It returns
         // nil if the user does not exist.
-        let users = peer.cache("users", key: Int.self, value: User.self, options: .init(ttl: .seconds(300))) { id in
+        let users = process.peer.cache("users", key: Int.self, value: User.self, options: .reloadable(ttl: .minutes(5))) { id in
             print("loading user \(id)")
             return User(id: id, name: "User number \(id)")
         }
 
-        try await peer.start()  // A server would add the peer to its ServiceGroup instead.
+        try await process.start()  // A server would pass `process.services` to its framework instead.
         print("first get: ", try await users.get(42)?.name ?? "none")  // Runs the loader.
         print("second get:", try await users.get(42)?.name ?? "none")  // Served from the cache.
         print(try await users.explain(42))
-        await peer.stop()  // Hands off the cached values to any other instances.
+        await process.stop()  // Hands off the cached values to any other instances.
     }
 }

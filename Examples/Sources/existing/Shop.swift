@@ -9,13 +9,13 @@ struct Shop {
     static func main() async throws {
         let database = Database()
         let port = Environment().get("PORT", as: Int.self) ?? 8080
-        let peer = try CachePeer(configuration: .fromEnvironment(cluster: "shop"))
+        let process = try CacheProcess(cluster: "shop")
 
-        let products = peer.cache("products", key: Int.self, value: Product.self, options: .init(ttl: .seconds(300))) { id in
+        let products = process.peer.cache("products", key: Int.self, value: Product.self, options: .reloadable(ttl: .minutes(5))) { id in
             try await database.product(id)
         }
-        let pages = ResponseCache(peer)
-        let sessions = PeerCachePersistDriver(peer, name: "sessions", options: .sessions(ttl: .seconds(43_200)))
+        let pages = ResponseCache(process.peer, options: .reloadable(ttl: .minutes(1)))
+        let sessions = PeerCachePersistDriver(process.peer, name: "sessions", options: .sessions(ttl: .hours(12)))
 
         let router = Router()
         router.get("products/:id") { _, context in
@@ -42,7 +42,7 @@ struct Shop {
 
         addLogin(to: router, sessions)
 
-        let app = Application(router: router, configuration: .init(address: .allInterfaces(port: port)), services: [peer])
+        let app = Application(router: router, configuration: .init(address: .allInterfaces(port: port)), services: process.services)
         try await app.runService()
     }
 }

@@ -6,12 +6,14 @@ import PeerCacheHummingbird
 @main
 struct Pages {
     static func main() async throws {
-        let peer = try CachePeer(configuration: .fromEnvironment(cluster: "pages"))
+        let process = try CacheProcess(cluster: "pages")
         let router = Router()
-        let sessions = PeerCachePersistDriver(peer, name: "sessions")
+        let sessions = PeerCachePersistDriver(process.peer, name: "sessions", options: .sessions(ttl: .hours(1)))
         Accounts(sessions: sessions).add(to: router)
 
-        let pages = ResponseCache(peer, options: .init(staleFor: .seconds(600)))
+        var options = CacheOptions.reloadable(ttl: .minutes(1))
+        options.staleFor = .minutes(10)
+        let pages = ResponseCache(process.peer, options: options)
         let articles = router.group("articles")
         articles.add(middleware: ResponseCacheMiddleware(pages))
         articles.get { _, _ in try await page(title: "Articles") }
@@ -25,7 +27,7 @@ struct Pages {
         router.get("constant") { _, _ in constant }
 
         let port = Environment().get("PORT", as: Int.self) ?? 8080
-        let app = Application(router: router, configuration: .init(address: .hostname(port: port)), services: [peer])
+        let app = Application(router: router, configuration: .init(address: .hostname(port: port)), services: process.services)
         try await app.runService()
     }
 

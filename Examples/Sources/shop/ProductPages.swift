@@ -16,10 +16,11 @@ struct ProductPages: Sendable {
     private let pages: ResponseCache
 
     init(peer: CachePeer, store: ProductStore, products: Cache<Int, Product>) {
+        var options = CacheOptions.reloadable(ttl: .hours(1))
         // A real service would audit less often, and keep the default grace period.
-        let options = CacheOptions(ttl: .seconds(3_600), audit: .every(.seconds(1), grace: .seconds(1)))
+        options.audit = .every(.seconds(1), grace: .seconds(1))
         ratings = peer.cache(Self.ratingsCacheName, key: Int.self, value: Int.self, options: options) { try await store.rating($0) }
-        pages = ResponseCache(peer, options: .init(ttl: .seconds(300)), dependsOn: [products, ratings])
+        pages = ResponseCache(peer, options: .reloadable(ttl: .minutes(5)), dependsOn: [products, ratings])
         self.store = store
         self.products = products
     }

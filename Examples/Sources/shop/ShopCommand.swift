@@ -51,11 +51,15 @@ struct ShopCommand: AsyncParsableCommand {
         }
 
         let store = try await openStore(settings)
-        let peer = try CachePeer(configuration: settings.peerConfiguration(logger: logger))
+        let process = try CacheProcess(cluster: settings.cluster ?? "shop", logger: logger) { configuration in
+            settings.applyOverrides(to: &configuration)
+        }
+        let peer = process.peer
         let router = makeRoutes(store: store, peer: peer).router()
         let feed = store.changes.feed(on: peer)
         let coordination = Coordination(peer: peer)
         coordination.addRoutes(to: router)
+        process.add(feed, coordination)
         let server = Application(
             router: router,
             configuration: .init(address: Self.httpAddress(settings), serverName: "shop"),
@@ -68,7 +72,7 @@ struct ShopCommand: AsyncParsableCommand {
 
         do {
             // Services stop in reverse order, so the peer is still running while the server answers its last requests.
-            try await runServices([peer, feed, coordination, server], logger: logger)
+            try await runServices(process.services + [server], logger: logger)
         } catch {
             throw Self.explained(error, settings: settings)
         }
@@ -76,8 +80,9 @@ struct ShopCommand: AsyncParsableCommand {
 
     /// Registers the shop's caches with the peer.
     private func makeRoutes(store: ProductStore, peer: CachePeer) -> ShopRoutes {
+        var options = CacheOptions.reloadable(ttl: .minutes(5))
         // If the database is down, keep serving products for up to an hour after they expire.
-        let options = CacheOptions(ttl: .seconds(300), copies: 2, staleFor: .seconds(3_600))
+        options.staleFor = .hours(1)
         let products = peer.cache(ShopRoutes.cacheName, key: Int.self, value: Product.self, options: options) { id in
             try await store.product(id)
         }

@@ -21,9 +21,8 @@ struct ShopSettings {
     var logLevel: Logger.Level
     var exitWithParent: Bool
 
-    /// An ordinary application needs only the first line. The overrides let the demo start many instances with command-line options.
-    func peerConfiguration(logger: Logger) throws -> CachePeerConfiguration {
-        var configuration = try CachePeerConfiguration.fromEnvironment(cluster: cluster ?? "shop", logger: logger)
+    /// Lets the demo start many instances with command-line options. An ordinary application needs only the `PEERCACHE_` variables.
+    func applyOverrides(to configuration: inout CachePeerConfiguration) {
         if peerPort != nil || discovery != nil || secret != nil {
             configuration.bind = .init(host: host, port: peerPort ?? Self.defaultPeerPort)
             configuration.discovery = discovery ?? .none
@@ -43,6 +42,5 @@ struct ShopSettings {
         if let name {
             configuration.identity.name = name
         }
-        return configuration
     }
 }

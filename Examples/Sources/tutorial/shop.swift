@@ -5,9 +5,9 @@ import PeerCache
 struct Shop {
     static func main() async throws {
         let port = Environment().get("PORT", as: Int.self) ?? 8080
-        let peer = try CachePeer(configuration: .fromEnvironment(cluster: "tutorial"))
+        let process = try CacheProcess(cluster: "tutorial")
 
-        let products = peer.cache("products", key: Int.self, value: Product.self, options: .init(ttl: .seconds(300))) { id in
+        let products = process.peer.cache("products", key: Int.self, value: Product.self, options: .reloadable(ttl: .minutes(5))) { id in
             Database.product(id)
         }
 
@@ -23,7 +23,7 @@ struct Shop {
             return product
         }
 
-        let app = Application(router: router, configuration: .init(address: .hostname(port: port)), services: [peer])
+        let app = Application(router: router, configuration: .init(address: .hostname(port: port)), services: process.services)
         try await app.runService()
     }
 }
