@@ -28,8 +28,8 @@ import Testing
     }
 
     @Test func shopCachesAProductUntilItIsRenamed() async throws {
-        let peer = try CachePeer(configuration: loopbackConfiguration())
-        let products = peer.cache("products", key: Int.self, value: Product.self, options: .init(ttl: .seconds(300))) { id in
+        let process = try CacheProcess(cluster: "tutorial")
+        let products = process.peer.cache("products", key: Int.self, value: Product.self, options: .reloadable(ttl: .minutes(5))) { id in
             Database.product(id)
         }
 
@@ -45,9 +45,9 @@ import Testing
             return product
         }
 
-        let app = Application(router: router, services: [peer])
+        let app = Application(router: router, services: process.services)
         try await withServer(app) { server in
-            try await eventually("the peer is ready") { peer.readiness.isReady }
+            try await eventually("the peer is ready") { process.peer.readiness.isReady }
             try Database.save(Product(id: 1, name: "Lamp"))
             #expect(try await server.send("GET", "/products/1").contains("Lamp"))
             try Database.save(Product(id: 1, name: "Not invalidated"))
