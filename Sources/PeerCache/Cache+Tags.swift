@@ -9,7 +9,11 @@ extension Cache {
     ///
     /// Use this for cache-only values. To tag a value that comes from a data source, return ``Loaded`` from its loader.
     ///
-    /// - Parameter tags: Up to 192 names of any length. Each takes about eight bytes.
+    /// - Parameters:
+    ///   - key: The key to write.
+    ///   - value: The value to store.
+    ///   - ttl: A time to live that overrides the cache's.
+    ///   - tags: Up to 192 names of any length. Each takes about eight bytes.
     /// - Throws: The errors of ``set(_:_:ttl:)``. Throws `.invalidConfiguration` if there are more than 192 tags. Throws
     ///   `.incompatibleCache` if there are more than seven tags and a member runs a PeerCache version that cannot store that many.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {

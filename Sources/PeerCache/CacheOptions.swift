@@ -2,7 +2,13 @@ package import PeerCacheEngine
 
 /// The expiry, replication and loading settings of one cache. Use the same options for a cache on all peers.
 ///
-/// Start with the preset for your kind of cache: ``reloadable(ttl:)``, ``cacheOnly(ttl:)`` or ``strict``. Sessions have ``sessions(ttl:)``.
+/// Start with the preset for your kind of cache: ``reloadable(ttl:)``, ``cacheOnly(ttl:)`` or ``strict(ttl:)``. Sessions have
+/// ``sessions(ttl:)``. To change further options, set their properties:
+///
+/// ```swift
+/// var options = CacheOptions.reloadable(ttl: .minutes(5))
+/// options.staleFor = .hours(1)
+/// ```
 public struct CacheOptions: Sendable, Hashable {
     /// The time to live of an entry, at most four years. It counts from the write, or from the start of the load. With zero or less,
     /// entries expire immediately. An entry can expire up to 64 ms early, because that is the resolution of the store's clock. Defaults to

@@ -6,7 +6,7 @@ extension CachePeer {
     /// response does not have to wake a second thread.
     ///
     /// ```swift
-    /// let user = try await withTaskExecutorPreference(peer.taskExecutor) { try await users.get(id) }
+    /// let user = try await withTaskExecutorPreference(process.peer.taskExecutor) { try await users.get(id) }
     /// ```
     ///
     /// Use it only for code that never blocks and computes little, because everything else on that event loop has to wait, including

@@ -11,8 +11,8 @@ internal import PeerCacheTier
 
 /// This process's member of the cluster. It creates cache handles, stores a share of every cache, and serves requests from other peers.
 ///
-/// Add the peer to a `ServiceGroup` before the servers that use its caches. Alternatively, call ``start(onFailure:)``, and ``stop()``
-/// at shutdown. A process can run several peers.
+/// Most programs get their peer from a ``CacheProcess``, which also runs it. If you create one yourself, add it to a `ServiceGroup` before
+/// the servers that use its caches. Alternatively, call ``start(onFailure:)``, and ``stop()`` at shutdown. A process can run several peers.
 public final class CachePeer: Service, Sendable {
     let configuration: CachePeerConfiguration
     let hashKey: HashKey

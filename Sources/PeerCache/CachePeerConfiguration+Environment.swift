@@ -11,9 +11,7 @@ extension CachePeerConfiguration {
     /// Returns a configuration for both development and production, which it reads from the `PEERCACHE_` variables
     /// (`docs/reference/environment.md`).
     ///
-    /// ```swift
-    /// let peer = try CachePeer(configuration: .fromEnvironment(cluster: "shop"))
-    /// ```
+    /// ``CacheProcess`` calls this method for you. Call it yourself only if you create a ``CachePeer`` directly.
     ///
     /// If no variable gives an address, a secret or a certificate, the instances on this machine find each other, as they do with
     /// ``development(cluster:)``. In a release build, the peer then warns at startup that it cannot reach other machines.

@@ -4,8 +4,18 @@ public import NIOCore
 internal import NIOPosix
 internal import PeerCacheEngine
 
-/// The settings of a ``CachePeer``. Most programs start with ``fromEnvironment(cluster:environment:logger:)``. Only the cluster's name is
-/// required. `CachePeer.init` throws an error if a setting is invalid. Printing or dumping a configuration reveals none of its secrets.
+/// The settings of a ``CachePeer``.
+///
+/// ``CacheProcess`` reads them from the `PEERCACHE_` variables, and lets you change them in its `configure` closure:
+///
+/// ```swift
+/// let process = try CacheProcess(cluster: "shop") { configuration in
+///     configuration.memory = .megabytes(256)
+/// }
+/// ```
+///
+/// Only the cluster's name is required. Creating the process or the peer throws an error if a setting is invalid. Printing or dumping a
+/// configuration reveals none of its secrets.
 public struct CachePeerConfiguration: Sendable {
     /// The name of the cluster, 1...128 bytes of UTF-8. Peers with a different cluster name are rejected.
     public var cluster: String

@@ -5,8 +5,8 @@ public import PeerCache
 /// A Hummingbird `PersistDriver` that stores sessions and other values in a cache that all instances share.
 ///
 /// ```swift
-/// let sessions = PeerCachePersistDriver(peer, options: .sessions(ttl: .seconds(43_200)))
-/// try await sessions.set(key: "session.\(id)", value: user, expires: .seconds(3_600))
+/// let sessions = PeerCachePersistDriver(process.peer, options: .sessions(ttl: .hours(12)))
+/// try await sessions.set(key: "session.\(id)", value: user, expires: .hours(1))
 /// ```
 /// The driver adapts a `SessionStore`.
 ///
@@ -25,6 +25,7 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Creates a driver and registers its cache with the peer.
     /// - Parameters:
+    ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
     ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` only if it is zero. By default,
     ///     values survive a crash, because each has three replicas and two must acknowledge a write. If the cache is strict,
@@ -48,7 +49,10 @@ public struct PeerCachePersistDriver: PersistDriver {
     }
 
     /// Stores a value if the key has none. If several callers in the cluster try this concurrently, only one succeeds.
-    /// - Parameter expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
+    /// - Parameters:
+    ///   - key: The key to write.
+    ///   - value: The value to store.
+    ///   - expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
     /// - Throws: `PersistError.duplicate` if the key already has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let wasStored = try await store.setIfAbsent(key, value, ttl: expires)
@@ -60,7 +64,10 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// A request that began before a logout must not restore the session. After you remove a value that has an expiry, calls for that key
     /// with `expires: nil` are therefore ignored. They are ignored until the value would have expired, but for at most ten minutes.
     /// If the key belongs to a ``logIn(_:user:replacing:expires:)`` that was logged out, calls with an expiry are ignored too.
-    /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value uses the `ttl` option.
+    /// - Parameters:
+    ///   - key: The key to write.
+    ///   - value: The value to store.
+    ///   - expires: The time to live. If nil, an existing value keeps its expiry, and a new value uses the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         if let expires {
             try await store.set(key, value, ttl: expires)

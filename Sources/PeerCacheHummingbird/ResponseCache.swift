@@ -11,7 +11,7 @@ internal import PeerCacheCore
 /// A cache of HTTP responses that all instances share. Use it with ``ResponseCacheMiddleware``.
 ///
 /// ```swift
-/// let pages = ResponseCache(peer, options: .init(ttl: .seconds(60), staleFor: .seconds(600)))
+/// let pages = ResponseCache(process.peer, options: .reloadable(ttl: .minutes(1)))
 /// let products = router.group("products")  // Only public routes, because other users receive a cached page.
 /// products.add(middleware: ResponseCacheMiddleware(pages))
 /// ```
@@ -37,6 +37,7 @@ public struct ResponseCache: Sendable {
     /// - `version` defaults to `.build`, so that a release never serves the pages of another.
     /// - `ttlJitter` also shortens the lifetimes that responses specify.
     /// - Parameters:
+    ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8. Caches with different options need different names.
     ///   - bodyBytesMax: The largest body to cache, capped at the peer's value size limit. Larger bodies are streamed. Defaults to 1 MiB.
     ///   - options: The cache's options.

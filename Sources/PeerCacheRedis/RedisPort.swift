@@ -13,9 +13,10 @@ internal import Synchronization
 
 /// A service that exposes a peer's caches to Redis clients, such as `redis-cli` and the caching libraries of other languages.
 ///
-/// Add it to the peer's `ServiceGroup` after the peer, or call ``run()`` from your own task.
+/// Add it to the `CacheProcess`. Without one, list it after the peer in a `ServiceGroup`, or call ``run()`` from your own task.
 /// ```swift
-/// let port = try RedisPort(peer, databases: ["pages", "sessions"])
+/// let port = try RedisPort(process.peer, databases: ["pages", "sessions"])
+/// process.add(port)
 /// ```
 /// Each database is backed by the cache of the same name, so all peers serve the same keys. If a Swift cache of that name stores strings or
 /// bytes, Redis clients and Swift code see the same values. Client connections are not encrypted.

@@ -7,10 +7,11 @@ extension CachePeer {
     ///
     /// ```swift
     /// let clock = ManualClock()
-    /// let users = try CachePeer.alone(clock: clock).cache("users", key: Int.self, value: String.self, options: .init(ttl: .seconds(60)))
-    /// try await users.set(1, "Ada")
+    /// let peer = try CachePeer.alone(clock: clock)
+    /// let drafts = peer.cache("drafts", key: Int.self, value: String.self, options: .cacheOnly(ttl: .seconds(60)))
+    /// try await drafts.set(1, "Dear Ada")
     /// clock.advance(by: .seconds(60))
-    /// #expect(try await users.get(1) == nil)
+    /// #expect(try await drafts.get(1) == nil)
     /// ```
     ///
     /// You do not need to run this peer. If the code under test calls `run()`, that call waits for cancellation or shutdown, and then stops

@@ -20,9 +20,9 @@ public struct TestClusterError: Error, Sendable, CustomStringConvertible {
 ///
 /// ```swift
 /// try await withTestCluster(3) { cluster in
-///     let caches = cluster.peers.map { $0.cache("users", key: Int.self, value: String.self) }
-///     try await caches[0].set(1, "Ada")
-///     #expect(try await caches[2].get(1) == "Ada")
+///     let caches = cluster.peers.map { $0.cache("drafts", key: Int.self, value: String.self, options: .cacheOnly()) }
+///     try await caches[0].set(1, "Dear Ada")
+///     #expect(try await caches[2].get(1) == "Dear Ada")
 /// }
 /// ```
 ///

@@ -6,7 +6,9 @@ public import ServiceLifecycle
 ///
 /// ```swift
 /// let process = try CacheProcess(cluster: "shop")
-/// let users = process.peer.cache("users", key: Int.self, value: User.self) { id in try await database.user(id) }
+/// let users = process.peer.cache("users", key: Int.self, value: User.self, options: .reloadable(ttl: .minutes(5))) { id in
+///     try await database.user(id)
+/// }
 /// process.add(cleanup, feed)
 /// ```
 ///

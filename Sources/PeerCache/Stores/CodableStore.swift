@@ -4,7 +4,7 @@ public import NIOCore
 /// (`docs/reference/adapters.md`).
 ///
 /// ```swift
-/// let store = CodableStore(peer)
+/// let store = CodableStore(process.peer)
 /// try await store.set("greeting", "Hello", ttl: .seconds(60))
 /// let greeting = try await store.get("greeting", as: String.self)
 /// ```

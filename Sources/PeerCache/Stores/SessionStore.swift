@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 /// Stores the sessions of a web framework, so that all instances share them (`docs/reference/adapters.md`).
 ///
 /// ```swift
-/// let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(3_600)))
+/// let sessions = SessionStore(process.peer, options: .sessions(ttl: .hours(1)))
 /// let id = try await sessions.logIn(user, user: "42")      // Send the ID in a cookie.
 /// let found = try await sessions.get(id, as: User.self)
 /// try await sessions.update(id, changedUser)               // Does nothing after a logout.

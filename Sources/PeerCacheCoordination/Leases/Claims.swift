@@ -5,7 +5,7 @@ extension CachePeer {
     /// Returns true for the first caller in the cluster that claims `name`, and false for all others until `duration` has passed.
     ///
     /// ```swift
-    /// if try await peer.claim("report-\(day)", for: .hours(24)) { try await sendReport(day) }
+    /// if try await process.peer.claim("report-\(day)", for: .hours(24)) { try await sendReport(day) }
     /// ```
     ///
     /// A claim survives deploys and the crash of one instance out of three or more, but it exists only in memory. It can be granted twice
