@@ -31,13 +31,13 @@ import Testing
         }
         try await process.start()
 
-        let user = try await users.get(42)
+        let user = try await users.get(42)  // Queries the database only if no instance has the user.
         #expect(user == User(name: "Ada"))
         #expect(try await users.get(42) == user)
         #expect(await database.queryCount == 1)
 
         try await database.save(User(name: "Grace"))
-        await users.invalidate(42)
+        await users.invalidate(42)  // After you save a change, this removes the user from all instances.
         #expect(try await users.get(42) == User(name: "Grace"))
         await process.stop()
     }

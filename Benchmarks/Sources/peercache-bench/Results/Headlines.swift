@@ -13,13 +13,6 @@ enum Headlines {
         throughputRow,
         Question.Row("1 ms network: median latency", "service.paced.p50", in: "logged-in-latency", against: rival),
         Question.Row("1 ms network: p99 latency", "service.paced.p99", in: "logged-in-latency", against: rival),
-        Question.Row("1 ms network: requests that wait for it", "service.paced.waited", in: "logged-in-latency", against: rival),
-        Question.Row("Two instances, default memory: requests per second", "service.full.throughput", in: "logged-in-pair", against: rival),
-        Question.Row("Near cache too small: requests per second", "service.large.full.throughput", in: "logged-in-large", against: rival),
-        Question.Row("Memory of all processes", "service.full.memory", in: "logged-in", against: rival),
-        Question.Row("Deploy: requests per second", "service.deploy.throughput", in: "logged-in-deploy", against: rival),
-        Question.Row("Deploy: duration, including 8 s of fixed pauses", "service.deploy.duration", in: "logged-in-deploy", against: rival),
-        Question.Row("Without logins: requests per second", "service.full.throughput", against: rival),
     ]
 
     /// Replaces the text between the two marker comments of a page. Does nothing if the logged-in shop has not been measured.
