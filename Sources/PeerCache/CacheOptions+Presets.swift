@@ -39,7 +39,7 @@ extension CacheOptions {
     }
 
     /// Options for a strict cache, which never returns an old value once `set`, `remove` or `invalidateConfirmed` has succeeded.
-    /// `invalidate` can return before it has taken effect (`docs/failures.md, "Strict caches"`).
+    /// `invalidate` can return before it has taken effect (`docs/counters.md, "Strict caches"`).
     ///
     /// Each value has three replicas, and every read and write must reach two of them. The peer needs
     /// ``CachePeerConfiguration/minimumPeers``. A strict cache does not support ``Cache/update(_:ttl:_:)`` or ``Cache/touch(_:ttl:)``.

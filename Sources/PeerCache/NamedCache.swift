@@ -32,7 +32,7 @@ extension CacheOptions {
     ///
     /// PeerCache records which of their keys a loader or a `getOrLoad` closure reads. When one of those keys changes, the loaded value is
     /// invalidated too. Every write to one of these caches then waits for all peers. A strict cache can be listed here, but cannot depend
-    /// on other caches. See `docs/invalidation.md, "Dependencies"`.
+    /// on other caches. See `docs/tags.md, "Derived values"`.
     public var dependsOn: [any NamedCache] {
         get { inputNames.map(Input.init) }
         set { inputNames = Set(newValue.map(\.name)).sorted() }

@@ -98,9 +98,9 @@ private struct Twins: Sendable {
     /// What a reader does about a running local load. Without a version, a key whose owner has another codec is loaded locally.
     private enum LocalLoads {
         case none
-        /// The reader shares the load, which may have begun up to `nearFor` before it (`failures.md, "When a read can be stale"`).
+        /// The reader shares the load, which may have begun up to `nearFor` before it (`guarantees.md, "When a read can be stale"`).
         case shared
-        /// The reader accepts no staleness, so it waits for a second load (`failures.md, "Compared with no cache"`).
+        /// The reader accepts no staleness, so it waits for a second load (`guarantees.md, "Compared with no cache"`).
         case inTurn
     }
 

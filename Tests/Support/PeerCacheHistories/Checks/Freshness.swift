@@ -1,4 +1,4 @@
-/// Checks that reads return current versions, apart from the exceptions that the manual lists (failures.md, "When a read can be stale").
+/// Checks that reads return current versions, apart from the exceptions that the manual lists (guarantees.md, "When a read can be stale").
 ///
 /// Each key's changes have increasing versions. A change *binds* a read if it was confirmed before the read began and no exception applies.
 /// The read must then return that version or a later one. Only a fault can be an exception, so the near cache never is in a healthy cluster.

@@ -112,7 +112,7 @@ final class SeparatedLogouts: Workload {
         }
     }
 
-    /// Until the merge has settled, a read can reach an owner that has not heard from the other side (failures.md, "Known limits").
+    /// Until the merge has settled, a read can reach an owner that has not heard from the other side (guarantees.md, "Known limits").
     private static func binds(_ logout: Call, _ read: Call, in history: History) -> Bool {
         guard logout.end < read.start else { return false }
         return !history.faults.contains { fault in
