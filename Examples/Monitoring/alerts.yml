@@ -93,7 +93,7 @@ groups:
           severity: critical
         annotations:
           summary: "Operations on cache {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are failing with {{ $labels.code }}"
-          description: "Failed owners are replaced within seconds, so the cause is the network, or too few peers for a strict cache."
+          description: "Failed owners are replaced within seconds, so check the network, the tier (Redis) if you use one, and whether enough peers run for strict caches and requiredPeers."
       - alert: PeerCacheLoadsRefused
         expr: |
           increase(peercache_loads_refused_total[5m]) > 0
