@@ -111,7 +111,7 @@ public struct CachePeerConfiguration: Sendable {
     /// `requestTimeout` for this peer to start. A call that may run a loader waits longer (`CacheOptions.loadTimeout`).
     public var requestTimeout: Duration = .seconds(2)
 
-    /// How quickly an unresponsive peer is declared dead. A killed process is always detected within a second. Defaults to `.standard`.
+    /// How quickly an unresponsive peer is declared dead. A killed process is normally detected within a second. Defaults to `.standard`.
     public var failureDetection = FailureDetection.standard
 
     /// How long a peer waits after losing contact with the majority of its cluster, 0...24 h. The peer then continues without the lost
