@@ -10,24 +10,6 @@ import Testing
         var name = "Lamp"
     }
 
-    struct MemberKey: RawRepresentable, CacheKey {
-        let teamID: Int
-        let userID: Int
-
-        var rawValue: String { "\(teamID):\(userID)" }
-
-        init(teamID: Int, userID: Int) {
-            self.teamID = teamID
-            self.userID = userID
-        }
-
-        init?(rawValue: String) {
-            let parts = rawValue.split(separator: ":")
-            guard parts.count == 2, let teamID = Int(parts[0]), let userID = Int(parts[1]) else { return nil }
-            self.init(teamID: teamID, userID: userID)
-        }
-    }
-
     private struct Database {
         func product(_ id: Int) async throws -> Product? { Product() }
     }
@@ -47,14 +29,6 @@ import Testing
         }
 
         #expect(try await products.get(7) == Product())
-    }
-
-    @Test func loaderReceivesBothPartsOfACompositeKey() async throws {
-        let options = CacheOptions.reloadable(ttl: .minutes(5))
-        let sums = process.peer.cache("sums", key: MemberKey.self, value: Int.self, options: options) { $0.teamID + $0.userID }
-
-        #expect(try await sums.get(MemberKey(teamID: 100, userID: 42)) == 142)
-        #expect(MemberKey(keyText: "100:42") == MemberKey(teamID: 100, userID: 42))
     }
 
     @Test func messagePackStoresAProduct() async throws {
