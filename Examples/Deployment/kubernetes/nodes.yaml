@@ -113,7 +113,7 @@ spec:
               path: /readyz
               port: admin
             periodSeconds: 2
-            failureThreshold: 60 # docs/deployment.md, "Kubernetes", has the value for more memory
+            failureThreshold: 60 # docs/reference/deployment.md, "The startup probe", has the value for more memory
           livenessProbe: # patient, as a restart loses what the node holds
             httpGet:
               path: /healthz

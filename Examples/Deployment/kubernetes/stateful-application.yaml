@@ -107,7 +107,7 @@ spec:
               path: /readyz
               port: http
             periodSeconds: 2
-            failureThreshold: 60 # docs/deployment.md, "Kubernetes", has the value for more memory
+            failureThreshold: 60 # docs/reference/deployment.md, "The startup probe", has the value for more memory
           readinessProbe: # Checks only the shop, because all peers are unready for a while after one crashes.
             httpGet:
               path: /healthz
