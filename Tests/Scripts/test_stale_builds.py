@@ -56,7 +56,9 @@ class StaleBuildTests(unittest.TestCase):
         file.write_text(file.read_text().replace(old, new))
 
     def compiled_at(self):
-        return (self.package / ".build/debug/program.build/main.swift.o").stat().st_mtime_ns
+        # The compiler leaves an object file alone if its content is the same, but always writes the `.d` files.
+        folder = self.package / ".build/debug/program.build"
+        return max(file.stat().st_mtime_ns for file in [folder / "main.swift.o", *folder.glob("*.d")])
 
     def check_new_stored_property(self):
         self.change_part("var first = 1", "var first = 1\n    var second = 2")
