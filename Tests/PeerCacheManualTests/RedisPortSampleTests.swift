@@ -13,7 +13,7 @@ import Testing
         try await process.start()
 
         #expect(Set(process.peer.snapshot().caches.keys) == ["texts", "counters"])
-        #expect(redis.address == nil)
+        #expect(process.services.count == 1, "only the peer runs")
         await process.stop()
     }
 }

@@ -51,10 +51,11 @@ import Testing
     @Test func renewalKeepsTheLifetimeOfALogin() async throws {
         try await withSessions { sessions in
             let id = try await sessions.logIn(user, user: "\(user.id)", ttl: .minutes(15))
+            try await sessions.extend(id, ttl: .minutes(5))
             try await sessions.extend(id)  // Renews it for 15 minutes, not for the store's 12 hours.
 
             let remaining = try #require(try await sessions.entry(id)?.ttl)
-            #expect(remaining < .minutes(16))
+            #expect((.minutes(10) ... .minutes(16)).contains(remaining))
         }
     }
 

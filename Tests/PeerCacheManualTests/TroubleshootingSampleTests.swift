@@ -49,6 +49,7 @@ import Testing
             serverConfiguration = configuration
         }
 
+        try await process.start()
         #expect(process.peer.adminAddress == nil)
         // Creating a peer validates its settings, and opens no socket.
         #expect(throws: Never.self) { try CachePeer(configuration: serverConfiguration) }
