@@ -6,8 +6,8 @@ import Testing
 
 /// Runs the samples in `counters.md`.
 @Suite(.realTime) struct CounterSampleTests {
-    private struct Cart: Codable, Equatable, Sendable {
-        var productIDs: [Int]
+    private struct Plan: Codable, Equatable, Sendable {
+        var name: String
     }
 
     @Test func updateStartsACounterAtOne() async throws {
@@ -27,19 +27,19 @@ import Testing
         let process = try CacheProcess(cluster: "shop") { configuration in
             configuration.minimumPeers = 2  // More than half of the instances that you start.
         }
-        let carts = process.peer.cache("carts", key: Int.self, value: Cart.self, options: .strict(ttl: .hours(24)))
+        let plans = process.peer.cache("plans", key: Int.self, value: Plan.self, options: .strict(ttl: .hours(24)))
         try await process.start()
 
-        try await carts.set(42, Cart(productIDs: [7]))
-        let cart = try await carts.get(42)  // On any instance, this returns no older cart.
+        try await plans.set(42, Plan(name: "Pro"))
+        let plan = try await plans.get(42)  // On any instance, this returns no older plan.
 
-        #expect(cart == Cart(productIDs: [7]))
+        #expect(plan == Plan(name: "Pro"))
         await process.stop()
     }
 
     @Test func strictCacheNeedsMinimumPeersInAServer() async throws {
         let process = try makeServer(minimumPeers: nil)
-        _ = makeCarts(on: process.peer)
+        _ = makePlans(on: process.peer)
 
         let error = await #expect(throws: PeerCacheError.self) { try await process.start() }
         #expect(error?.code == .invalidConfiguration)
@@ -48,36 +48,36 @@ import Testing
 
     @Test func strictCacheWorksOnceASecondServerHasStarted() async throws {
         let first = try makeServer(minimumPeers: 2)
-        let firstCarts = makeCarts(on: first.peer)
+        let firstPlans = makePlans(on: first.peer)
         try await first.start()
-        let error = await #expect(throws: PeerCacheError.self) { try await firstCarts.get(42) }
+        let error = await #expect(throws: PeerCacheError.self) { try await firstPlans.get(42) }
         #expect(error?.code == .quorumUnavailable)
 
         let address = try #require(first.peer.address)
         let second = try makeServer(minimumPeers: 2, discovery: .peers([address]))
-        let secondCarts = makeCarts(on: second.peer)
+        let secondPlans = makePlans(on: second.peer)
         try await second.start()
 
         // Calls throw until the two peers have formed a quorum.
-        let cart = Cart(productIDs: [7])
-        try await eventually("a write succeeds") { (try? await firstCarts.set(42, cart)) != nil }
-        #expect(try await secondCarts.get(42) == cart)
+        let plan = Plan(name: "Pro")
+        try await eventually("a write succeeds") { (try? await firstPlans.set(42, plan)) != nil }
+        #expect(try await secondPlans.get(42) == plan)
         await second.stop()
         await first.stop()
     }
 
     @Test func strictValueSurvivesOneCrashOfThree() async throws {
-        let cart = Cart(productIDs: [7])
-        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = makeCarts(on: $0) }) { cluster in
-            let carts = cluster.peers.map(makeCarts)
-            try await carts[0].set(42, cart)
+        let plan = Plan(name: "Pro")
+        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = makePlans(on: $0) }) { cluster in
+            let plans = cluster.peers.map(makePlans)
+            try await plans[0].set(42, plan)
             try await cluster.kill(cluster.peers[0])
-            #expect(try await carts[1].get(42) == cart)
+            #expect(try await plans[1].get(42) == plan)
         }
     }
 
-    private func makeCarts(on peer: CachePeer) -> Cache<Int, Cart> {
-        peer.cache("carts", key: Int.self, value: Cart.self, options: .strict(ttl: .hours(24)))
+    private func makePlans(on peer: CachePeer) -> Cache<Int, Plan> {
+        peer.cache("plans", key: Int.self, value: Plan.self, options: .strict(ttl: .hours(24)))
     }
 
     /// Returns a process that runs as it does outside a test runner, but on a free loopback port.

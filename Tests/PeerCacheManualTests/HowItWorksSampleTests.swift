@@ -8,8 +8,8 @@ import Testing
         var name: String
     }
 
-    private struct Cart: Codable, Equatable, Sendable {
-        var productIDs: [Int]
+    private struct Plan: Codable, Equatable, Sendable {
+        var name: String
     }
 
     private actor Database {
@@ -62,13 +62,13 @@ import Testing
         let drafts = process.peer.cache("drafts", key: Int.self, value: String.self, options: .cacheOnly(ttl: .hours(24)))
 
         // Strict: an old value is worse than an error.
-        let carts = process.peer.cache("carts", key: Int.self, value: Cart.self, options: .strict(ttl: .hours(24)))
+        let plans = process.peer.cache("plans", key: Int.self, value: Plan.self, options: .strict(ttl: .hours(24)))
 
         try await drafts.set(1, "Dear Ada")
-        try await carts.set(1, Cart(productIDs: [42]))
+        try await plans.set(1, Plan(name: "Pro"))
         #expect(try await products.get(42) == Product(name: "Lamp"))
         #expect(try await drafts.get(1) == "Dear Ada")
-        #expect(try await carts.get(1) == Cart(productIDs: [42]))
+        #expect(try await plans.get(1) == Plan(name: "Pro"))
         await process.stop()
     }
 }
