@@ -3,7 +3,7 @@ import PeerCache
 
 /// Executes the commands that a test writes to a member's standard input. Each line is one command, and commands run concurrently.
 ///
-///     set KEY VALUE ID, remove KEY ID, get KEY ID, state ID, address ID, tag KEY VALUE COUNT ID, untag CACHE TAG ID
+///     set KEY VALUE ID, remove KEY ID, get KEY ID, state ID, voters ID, address ID, tag KEY VALUE COUNT ID, untag CACHE TAG ID
 ///
 /// The key's prefix selects the cache:
 /// - `fast` needs one acknowledgement per write.
@@ -23,6 +23,8 @@ import PeerCache
 /// - `MEMBERS` is the number of members that hold slots.
 /// - `SILENT` is the number of strict-cache slots on which this peer does not vote yet.
 /// - `REASONS` lists why this peer is not ready.
+///
+/// `voters` responds with `ID ok SILENT PEER…`, where the peers are the sorted IDs of the members that hold slots.
 struct Commands: Sendable {
     private let peer: CachePeer
     private let strict: Cache<String, String>
@@ -116,6 +118,10 @@ struct Commands: Sendable {
             case ("state", 2):
                 let snapshot = peer.snapshot()
                 return "ok \(snapshot.memberCount) \(snapshot.slotsSilent) \(peer.readiness.reasons.joined(separator: "; "))"
+            case ("voters", 2):
+                let snapshot = peer.snapshot()
+                let placed = snapshot.members.filter { $0.ownedSlots > 0 }.map(\.id).sorted()
+                return "ok \(snapshot.slotsSilent) \(placed.joined(separator: " "))"
             default:
                 return "failed unknownCommand"
             }

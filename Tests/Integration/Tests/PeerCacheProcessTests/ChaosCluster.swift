@@ -67,6 +67,10 @@ final class ChaosCluster: Sendable {
         return member
     }
 
+    /// Waits until the running processes hold all slots, and vote on them.
+    ///
+    /// Counting the members is not enough. A proxy hides that its process was killed, so for a few seconds all members, including the
+    /// replacement, can still count the killed one. A kill at that time would be a second failure, which a strict cache need not survive.
     func awaitVotes() async throws {
         let all = members.withLock { $0 }
         var states: [[String]] = []
@@ -74,9 +78,10 @@ final class ChaosCluster: Sendable {
             try await eventually("all \(all.count) members are voting", seconds: 45) {
                 states = []
                 for member in all {
-                    states.append(await member.execute("state") ?? [])
+                    states.append(await member.execute("voters") ?? [])
                 }
-                return states.allSatisfy { $0.prefix(3) == ["ok", "\(all.count)", "0"] }
+                let expected = ["ok", "0"] + all.map(\.id).sorted()
+                return states.allSatisfy { $0 == expected }
             }
         } catch let error as TimeoutError {
             let each = zip(all, states).map { "\($0.id): \($1.joined(separator: " "))" }
