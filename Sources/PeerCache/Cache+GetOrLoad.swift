@@ -4,7 +4,8 @@ extension Cache {
     /// Returns the value of a key like ``get(_:)``, but calls `load` on a miss instead of the cache's loader.
     ///
     /// Use this if loading needs something that only the caller has. `load` runs in the caller's task, with its actor and task-local
-    /// values, and never after this call has returned. Cache reads inside it bypass the near cache.
+    /// values, and never after this call has returned. Cache reads inside it bypass the near cache. ``CacheOptions/loadTimeout`` does
+    /// not cancel it.
     ///
     /// Only one caller in the cluster runs `load` for a key, and concurrent callers share the result. If that caller is cancelled or dies,
     /// a waiting caller runs its own closure. If `load` takes more than half of ``CacheOptions/loadTimeout``, a second caller may also
