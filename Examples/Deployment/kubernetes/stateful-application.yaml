@@ -43,7 +43,7 @@ spec:
         app: stateful-shop
         peercache: peer # for the network policy
     spec:
-      terminationGracePeriodSeconds: 45 # Covers the 5 s preStop hook, and up to 20 s each for open requests and the handoff.
+      terminationGracePeriodSeconds: 45 # Covers the 5 s preStop hook, 10 s for open requests and 30 s for the stop.
       automountServiceAccountToken: false
       enableServiceLinks: false # a service's SHOP_PORT=tcp://… would be taken for an option
       securityContext:
