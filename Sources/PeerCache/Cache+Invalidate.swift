@@ -22,9 +22,9 @@ extension Cache {
         try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(bytes) }
     }
 
-    /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-(Key)``.
+    /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-(Key)``. The call may take one request timeout per 1,024 keys.
     public func invalidate(_ keys: [Key]) async {
-        let deadline = untyped.cluster.removalDeadline
+        let deadline = untyped.cluster.batchDeadline(keyCount: keys.count)
         let keys = keys.map(\.keyBytes)
         try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(keys, until: deadline) }
     }

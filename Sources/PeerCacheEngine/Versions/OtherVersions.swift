@@ -85,7 +85,7 @@ package struct OtherVersions: Sendable {
 
     @inline(never)
     private func invalidate(_ keys: [[UInt8]]) async {
-        let deadline = cluster.removalDeadline
+        let deadline = cluster.batchDeadline(keyCount: keys.count)
         for other in links.otherVersions(of: cache) {
             await other.invalidator.invalidate(keys, until: deadline)
         }

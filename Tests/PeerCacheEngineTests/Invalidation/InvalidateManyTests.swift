@@ -1,6 +1,8 @@
 import PeerCacheCore
+import PeerCacheTestRuntime
 import PeerCacheTestTraits
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
@@ -33,6 +35,53 @@ import Testing
         #expect(try await cache.getMany(0..<7) == [6: "old"])
         await cache.invalidateAll()
         try await cache.expect(6, nil)
+    }
+
+    @Test func invalidateOfManyKeysWaitsForAllOfThem() async throws {
+        try await withManyStoredKeys(versions: [1, 1]) { writer, keys in
+            await writer.invalidate(keys)
+        }
+    }
+
+    @Test func removeManyWaitsUntilOtherVersionsHaveDroppedAllKeys() async throws {
+        try await withManyStoredKeys(versions: [1, 2]) { writer, keys in
+            try await writer.removeMany(keys)
+        }
+    }
+
+    @Test func invalidateOfManyKeysDoesNotWaitForAPausedOwner() async throws {
+        let requestTimeout = Duration.seconds(1)
+        try await withTestCluster(3, configure: { $0.requestTimeout = requestTimeout }) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable(ttl: .minutes(5))) }
+            try await cluster.settle()
+            try await cluster.pause(cluster.peers[2])
+
+            let start = ClusterClock.monotonicNow
+            await caches[0].invalidate(0..<5_000)
+            #expect(ClusterClock.monotonicNow < start + cluster.peers[0].cluster.callTimeout * 2)
+            try await cluster.resume(cluster.peers[2])
+        }
+    }
+
+    /// Stores more keys than one request timeout suffices to invalidate, and checks that none is left when `remove` returns.
+    private func withManyStoredKeys(versions: [CacheOptions.Version], remove: (Cache<Int, String>, [Int]) async throws -> Void) async throws
+    {
+        let runtime = try #require(CurrentRuntime.simulated as? TestRuntime)
+        let keys = Array(0..<5_000)
+        try await withTestCluster(2, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
+            let caches = zip(cluster.peers, versions).map { peer, version in
+                var options = CacheOptions.reloadable(ttl: .minutes(5))
+                options.version = version
+                return peer.cache("c", key: Int.self, value: String.self, options: options)
+            }
+            try await cluster.settle()
+            try await caches[1].setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "old") }))
+            runtime.setNetworkLatency(.milliseconds(10))
+
+            try await remove(caches[0], keys)
+            #expect(caches[0].untyped.fences.pendingRemovals.isIdle)
+            #expect(try await caches[1].getMany(keys).count == 0)
+        }
     }
 
     @Test func keyThatIsASequenceCountsAsOneKey() async throws {
