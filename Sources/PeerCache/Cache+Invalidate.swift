@@ -22,11 +22,13 @@ extension Cache {
         try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(bytes) }
     }
 
-    /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-(Key)``. The call may take one request timeout per 1,024 keys.
+    /// Invalidates several keys concurrently. See ``invalidate(_:)-(Key)``.
+    ///
+    /// In a healthy cluster, this waits for all keys, however many there are. After a key has had to be retried, it waits for at most one
+    /// more request timeout, and leaves the remaining keys to the background.
     public func invalidate(_ keys: [Key]) async {
-        let deadline = untyped.cluster.batchDeadline(keyCount: keys.count)
         let keys = keys.map(\.keyBytes)
-        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(keys, until: deadline) }
+        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(keys) }
     }
 
     /// Invalidates any sequence of keys, such as a set or a range. An argument that is itself a key is treated as one key.

@@ -39,11 +39,13 @@ package final class Invalidator: Sendable {
 
     /// Removes a key, now or as soon as its owner can be reached.
     /// - Parameter deadline: When to stop waiting and queue the removal for retries.
-    package func invalidate(_ bytes: [UInt8], until deadline: MonotonicTime = .distantFuture) async {
+    /// - Returns: False if the removal was queued.
+    @discardableResult
+    package func invalidate(_ bytes: [UInt8], until deadline: MonotonicTime = .distantFuture) async -> Bool {
         let startedAt = ClusterClock.monotonicNow
         defer { statistics.metrics.operations.record(.remove, since: startedAt) }
         // No value can be stored under a key that is too long.
-        guard cache.failure == nil, bytes.count <= WireLimits.keyBytesMax else { return }
+        guard cache.failure == nil, bytes.count <= WireLimits.keyBytesMax else { return true }
         let key = cache.key(bytes)
         replicator.invalidationLog.record(.key(OwnedKey(key, of: cache)))
         let placement = cluster.routing.digest
@@ -51,6 +53,7 @@ package final class Invalidator: Sendable {
             guard startedAt < deadline else { throw CancellationError() }
             let deadline = min(deadline, try await preconditions.prepare())
             try await Deadline.limit(to: deadline) { try await removeWithDerivedValues(key, waiting: .unlessSlow()) }
+            return true
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
             pendingRemovals.enqueue(.key(OwnedKey(key, of: cache)))
@@ -62,14 +65,23 @@ package final class Invalidator: Sendable {
                 await removeAtHealthyReplicas(key, at: stamp, until: cluster.makeDeadline(at: callDeadline))
             }
             derivedValues.queueRemovalOfDerivedValues(of: .keys([key.hash]))
+            return false
         }
     }
 
     /// Removes several keys, like ``invalidate(_:until:)``.
-    package func invalidate(_ keys: [[UInt8]], until deadline: MonotonicTime) async {
+    ///
+    /// The call has no deadline while its removals are acknowledged, because other instances could read the keys that it left behind. Once a
+    /// removal has been queued, the remaining keys share that removal's timeout, so that a fault does not delay the call once per key.
+    package func invalidate(_ keys: [[UInt8]]) async {
+        let deadline = Lock(MonotonicTime.distantFuture)
         // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
         _ = try? await ConcurrentLoads(of: cache).run(count: keys.count) { index in
-            await self.invalidate(keys[index], until: deadline)
+            let ownDeadline = self.cluster.removalDeadline
+            let isComplete = await self.invalidate(keys[index], until: deadline.withLock { $0 })
+            if !isComplete {
+                deadline.withLock { $0 = min($0, ownDeadline) }
+            }
         }
     }
 

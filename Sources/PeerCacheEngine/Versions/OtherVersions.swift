@@ -85,9 +85,8 @@ package struct OtherVersions: Sendable {
 
     @inline(never)
     private func invalidate(_ keys: [[UInt8]]) async {
-        let deadline = cluster.batchDeadline(keyCount: keys.count)
         for other in links.otherVersions(of: cache) {
-            await other.invalidator.invalidate(keys, until: deadline)
+            await other.invalidator.invalidate(keys)
         }
     }
 }

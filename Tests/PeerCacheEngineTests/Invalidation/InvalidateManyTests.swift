@@ -21,6 +21,7 @@ import Testing
     }
 
     private static let keys = 0..<12
+    private static let manyKeys = Array(0..<5_000)
 
     @Test func invalidateAcceptsAnySequence() async throws {
         let peer = try CachePeer.alone()
@@ -54,20 +55,35 @@ import Testing
         try await withTestCluster(3, configure: { $0.requestTimeout = requestTimeout }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable(ttl: .minutes(5))) }
             try await cluster.settle()
+            try await caches[0].setMany(Dictionary(uniqueKeysWithValues: Self.manyKeys.map { ($0, "old") }))
             try await cluster.pause(cluster.peers[2])
 
             let start = ClusterClock.monotonicNow
-            await caches[0].invalidate(0..<5_000)
+            await caches[0].invalidate(Self.manyKeys)
             #expect(ClusterClock.monotonicNow < start + cluster.peers[0].cluster.callTimeout * 2)
+
             try await cluster.resume(cluster.peers[2])
+            try await eventually("the retries have ended") { caches[0].untyped.fences.pendingRemovals.isIdle }
+            #expect(try await caches[2].getMany(Self.manyKeys).count == 0)
         }
+    }
+
+    @Test func invalidateOfManyKeysWaitsOnlyOnceForThePeerToStart() async throws {
+        let peer = try CachePeer(configuration: CachePeerConfiguration(cluster: "never-started"))
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable(ttl: .minutes(5)))
+
+        let start = ClusterClock.monotonicNow
+        await cache.invalidate(Self.manyKeys)
+        #expect(ClusterClock.monotonicNow < start + peer.cluster.callTimeout * 2)
+        #expect(cache.untyped.fences.pendingRemovals.pendingCount == Self.manyKeys.count)
+        await peer.stop()
     }
 
     /// Stores more keys than one request timeout suffices to invalidate, and checks that none is left when `remove` returns.
     private func withManyStoredKeys(versions: [CacheOptions.Version], remove: (Cache<Int, String>, [Int]) async throws -> Void) async throws
     {
         let runtime = try #require(CurrentRuntime.simulated as? TestRuntime)
-        let keys = Array(0..<5_000)
+        let keys = Self.manyKeys
         try await withTestCluster(2, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
             let caches = zip(cluster.peers, versions).map { peer, version in
                 var options = CacheOptions.reloadable(ttl: .minutes(5))
