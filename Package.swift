@@ -238,10 +238,10 @@ let testTargets: [Target] = [
         dependencies: sockets + ["PeerCacheSimulation", "PeerCacheTesting", "PeerCacheWireSamples"],
         path: "Tests/Integration/Tests/PeerCacheProcessTests"
     ),
-    // Programs written for released versions. Like user code, they see only the public API and get no special build settings.
+    // Reads the tier data of released versions. Like user code, it sees only the public API and gets no special build settings.
     .testTarget(
         name: "PeerCacheReleasedTests",
-        dependencies: ["PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTesting", "PeerCacheTestTraits", metricsTestKit],
+        dependencies: ["PeerCacheHummingbird", "PeerCacheTestTraits"],
         packageAccess: false
     ),
 ]

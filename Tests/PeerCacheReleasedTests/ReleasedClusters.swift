@@ -1,10 +1,5 @@
 import PeerCache
 import ServiceLifecycle
-import Testing
-
-// These tests use the whole public API of version 0.3.0 as applications do: with plain imports, trailing closures,
-// default arguments and switches without `default`. They must keep compiling and passing unmodified. Change them only to add missing
-// coverage.
 
 struct TimeoutError: Error {
     var what: String
