@@ -11,7 +11,6 @@ extension CachePeer {
     package func startStandalone() {
         var record = MemberRecord(id: cluster.me, address: PeerAddress(host: configuration.bind.host, port: 0))
         record.name = configuration.identity.name
-        record.versionHigh = configuration.maxProtocolVersion
         let member = Member(record, status: .alive)
         let me = record.id
         let view = MembershipView(me: me, members: [member], version: 1, digest: member.digestPart)

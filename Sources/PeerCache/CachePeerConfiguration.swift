@@ -101,8 +101,6 @@ public struct CachePeerConfiguration: Sendable {
 
     /// The name, location and weight that this peer announces to the other peers.
     public var identity = Identity()
-    /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
-    var maxProtocolVersion = MemberRecord.currentVersion
 
     /// How long a single request waits for another peer to respond, 10 ms...60 s. Defaults to 2 s.
     ///

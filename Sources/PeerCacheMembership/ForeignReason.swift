@@ -20,6 +20,4 @@ package enum ForeignReason: UInt8, Hashable, Sendable {
     case encryption
     /// One side rejected the other's certificate. Never sent on the wire.
     case certificate
-    /// The peer's protocol version is below ``MemberRecord/oldestSupportedVersion``. Never sent on the wire.
-    case outdated
 }

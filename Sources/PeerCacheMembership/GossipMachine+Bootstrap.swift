@@ -8,7 +8,7 @@ extension GossipMachine {
         guard stage == .joined, !members.values.contains(where: isOtherPresentMember) else { return nil }
         for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
             switch entry.reason {
-            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate, .outdated:
+            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate:
                 return .foreign(address, entry.reason)
             // These mismatches can occur during a rolling deploy. They must not block startup, because the deploy waits for this peer.
             case .version, .settings, .isSelf:

@@ -11,8 +11,6 @@ extension GossipMachine {
         case observer(PeerID, GossipMessage, on: ConnectionID)
         /// The peer at this address has a skewed clock. The transport noticed this in a received frame or in an inbound handshake.
         case clockSkew(PeerAddress)
-        /// The transport refused an inbound connection from the peer at this address, because its protocol version is too old.
-        case outdatedPeer(PeerAddress)
         /// The result of ``Effect/resolve``, in any order and possibly with duplicates. If it is empty, the old addresses are kept.
         case discovered([PeerAddress], failed: Bool)
         /// A lookup failed because the name server reports that the DNS names do not exist, which may mean that no other peer has started.

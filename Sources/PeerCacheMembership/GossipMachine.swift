@@ -234,8 +234,6 @@ package struct GossipMachine: Sendable {
             answer(message, of: observer, on: connection)
         case .clockSkew(let address):
             handleForeignAddress(at: address, reason: .clock)
-        case .outdatedPeer(let address):
-            handleForeignAddress(at: address, reason: .outdated)
         case .discovered(let addresses, let failed):
             handleDiscoveryResult(addresses, failed: failed)
         case .nameUnknown:

@@ -2,10 +2,8 @@ package import PeerCacheCore
 
 /// A peer's description of itself, which is spread by handshakes and gossip. Only the peer itself issues new incarnations.
 package struct MemberRecord: Hashable, Sendable {
-    /// The protocol version of this build.
-    package static let currentVersion: UInt16 = 4
-    /// The oldest protocol version that this build works with. Connections to peers with a lower ``versionHigh`` are refused.
-    package static let oldestSupportedVersion: UInt16 = 4
+    /// The protocol versions that this build offers (`handshake.md, "Protocol versions"`).
+    package static let supportedVersions: ClosedRange<UInt16> = 4...5
 
     package var id: PeerID
     /// A counter that starts at 1. Only the peer itself increments it, when it changes its record or refutes a suspicion or death report.
@@ -25,9 +23,9 @@ package struct MemberRecord: Hashable, Sendable {
     /// Application-defined data. At most 512 bytes.
     package var metadata: [UInt8] = []
     /// The lowest protocol version that the peer announces.
-    package var versionLow: UInt16 = 1
-    /// The highest protocol version that the peer announces. Only this bound decides whether other peers accept the peer.
-    package var versionHigh = currentVersion
+    package var versionLow = supportedVersions.lowerBound
+    /// The highest protocol version that the peer announces.
+    package var versionHigh = supportedVersions.upperBound
     /// The hybrid logical clock (HLC) reading at which the peer last changed this record's contents. Refuting a suspicion does not change
     /// the reading, so two records with the same `hlc` can differ only in their incarnation.
     package var hlc = ClockReading.zero

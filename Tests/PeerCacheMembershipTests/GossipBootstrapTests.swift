@@ -205,7 +205,7 @@ import PeerCacheTestTraits
         #expect(!bench.advance(by: .milliseconds(1_500)).contains(.resolve))
     }
 
-    @Test(arguments: [ForeignReason.cluster, .secret, .clock, .http, .encryption, .certificate, .outdated, .version, .settings])
+    @Test(arguments: [ForeignReason.cluster, .secret, .clock, .http, .encryption, .certificate, .version, .settings])
     func foreignPeerAtDiscoveredAddressIsReported(
         reason: ForeignReason
     ) throws {

@@ -78,8 +78,7 @@ extension CachePeerConfiguration {
             cluster: cluster,
             security: security,
             me: me,
-            role: role == .observer ? .observer : .peer,
-            versions: 1...maxProtocolVersion
+            role: role == .observer ? .observer : .peer
         )
         var transport = TransportConfiguration(
             handshake: handshake,
@@ -109,7 +108,6 @@ extension CachePeerConfiguration {
         record.region = identity.region
         record.weight = UInt16(identity.weight)
         record.configuredWeight = record.weight
-        record.versionHigh = maxProtocolVersion
         return record
     }
 

@@ -10,8 +10,6 @@ extension ForeignReason {
             "it has a different shared secret; compare `security` (PEERCACHE_SECRET) on both peers"
         case .version:
             "there is no common protocol version; check that the address is a peer port (not Redis), then compare the PeerCache versions"
-        case .outdated:
-            "its PeerCache version is too old; upgrade every instance one release at a time, by way of 0.4.0 and 0.5.0"
         case .encryption:
             "only one of the two peers uses TLS; all peers need the same kind of `security`"
         case .certificate:

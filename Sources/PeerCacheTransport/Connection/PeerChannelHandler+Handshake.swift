@@ -108,23 +108,10 @@ extension PeerChannelHandler {
         let cipher = result.frameCipher(isDialer: !GossipMachine.isInbound(id))
         splitter = FrameSplitter(cipher?.opener)
         phase = .hello(result, cipher?.sealer)
-        if !defersHello(after: result) {
-            sendHello(after: finish, sealedBy: cipher?.sealer, context)
-        } else if !finish.isEmpty {
-            write(finish, context)
-        }
+        sendHello(after: finish, sealedBy: cipher?.sealer, context)
     }
 
-    /// Whether this side sends its hello frame only after it has checked the protocol version in the other side's hello frame.
-    ///
-    /// The oldest supported release and the unsupported ones all negotiate version 1, so only their hello frames distinguish them. An
-    /// unsupported peer that received a hello frame would make this peer a member and assign slots to it. The negotiated version is the
-    /// highest version of at least one side, so the two sides never wait for each other.
-    func defersHello(after result: HandshakeResult) -> Bool {
-        result.version < transport.configuration.handshake.versions.upperBound
-    }
-
-    func sendHello(after finish: [UInt8], sealedBy sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+    private func sendHello(after finish: [UInt8], sealedBy sealer: FrameSealer?, _ context: ChannelHandlerContext) {
         var hello = transport.localHello
         hello.isTunnelled = tunnelTarget != nil
         var frames = OutboundFrames()

@@ -8,15 +8,6 @@ extension PeerChannelHandler {
     /// Checks the other side's hello frame, and opens the connection if the two peers are compatible.
     func handleHello(_ hello: WireHello, after result: HandshakeResult, sealer: FrameSealer?, _ context: ChannelHandlerContext) {
         let role = result.role
-        guard hello.record.versionHigh >= MemberRecord.oldestSupportedVersion else {
-            rejectOutdatedPeer(hello, role: role, context)
-            return
-        }
-        if defersHello(after: result) {
-            sendHello(after: [], sealedBy: sealer, context)
-            guard case .hello = phase else { return }  // A failed write ends the connection.
-        }
-
         if let reason = incompatibility(with: hello, role: role) {
             fail(.foreign(reason), context)
             return
@@ -27,19 +18,6 @@ extension PeerChannelHandler {
             return
         }
         openConnection(after: hello, role: role, sealer: sealer, context)
-    }
-
-    private func rejectOutdatedPeer(_ hello: WireHello, role: PeerRole, _ context: ChannelHandlerContext) {
-        if GossipMachine.isInbound(id) {
-            var address = hello.record.address
-            // An observer's record has only a placeholder address.
-            if role == .observer, let host = context.remoteAddress?.ipAddress {
-                address = PeerAddress(host: host, port: address.port)
-            }
-            transport.membership?.handle(.outdatedPeer(address))
-        }
-        isClosing = true
-        fail(.foreign(.outdated), context)
     }
 
     /// Returns the reason why the sender cannot belong to this cluster, or `nil` if it can.

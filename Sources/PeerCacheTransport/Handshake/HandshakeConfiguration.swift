@@ -1,4 +1,5 @@
 package import PeerCacheCore
+internal import PeerCacheMembership
 
 /// A peer's handshake settings. All handshakes share one instance, because deriving the key IDs takes several HKDF calls.
 package struct HandshakeConfiguration: Sendable {
@@ -43,7 +44,7 @@ package struct HandshakeConfiguration: Sendable {
         security: HandshakeSecurity,
         me: PeerID,
         role: PeerRole = .peer,
-        versions: ClosedRange<UInt16> = 1...1,
+        versions: ClosedRange<UInt16> = MemberRecord.supportedVersions,
         ciphers: FrameCiphers = .aes256GCM
     ) throws(SecurityConfigurationError) {
         try Cryptography.check()

@@ -152,7 +152,8 @@ package final class SimulatedCluster {
             id = peers[original].id
         }
         var record = MemberRecord(id: id, address: advertised ?? Self.address(seat))
-        // Gossip only carries the version. It is fixed here, so that a new protocol version does not change the golden traces.
+        // Gossip only carries the versions. They are fixed here, so that a new protocol version does not change the golden traces.
+        record.versionLow = 1
         record.versionHigh = 3
         record.name = name ?? "peer-\(seat)"
         if scenario.zones > 0 {
