@@ -20,24 +20,10 @@ extension PeerTransport {
         return current
     }
 
-    /// Whether a peer may connect in development mode. A peer without a scope may, because this one may be replacing it in a deploy.
-    func acceptsDevelopmentScope(of hello: WireHello, role: PeerRole) -> Bool {
-        guard let ownScope = configuration.developmentScope else { return true }
-        if let scope = hello.developmentScope {
-            return scope == ownScope
-        }
-        // An observer cannot link two scopes, because it is not a member.
-        guard role == .peer else { return true }
-        if unscopedPeerLog.admits() {
-            configuration.logger.warning(
-                """
-                Joined an instance that does not keep users and checkouts apart, probably of an earlier PeerCache release; \
-                stop or upgrade it, or use another cluster name
-                """,
-                metadata: [LogKey.address.rawValue: "\(hello.record.address)"]
-            )
-        }
-        return true
+    /// Whether a peer may connect in development mode. A peer without a scope may, because its settings name this peer's address.
+    func acceptsDevelopmentScope(of hello: WireHello) -> Bool {
+        guard let ownScope = configuration.developmentScope, let scope = hello.developmentScope else { return true }
+        return scope == ownScope
     }
 
     /// Whether the rate limit allows the listener to perform an X25519 agreement with a client at this IP address.

@@ -78,7 +78,6 @@ package final class PeerTransport: Sendable {
     /// Limits the warning that no more connections can be opened.
     let shortageLog = LogThrottle<SingleTopic>(interval: .seconds(60))
     let descriptorLimitLog = LogThrottle<SingleTopic>(interval: .seconds(60))
-    let unscopedPeerLog = LogThrottle<SingleTopic>()
 
     package init(
         _ configuration: TransportConfiguration,

@@ -7,7 +7,7 @@ package struct WireHello: Sendable {
     package var settings: SettingsFingerprint
     /// The weight of the sender's clock if the two peers disagree about the time (``ClusterTime/weight(members:at:)``).
     package var clockWeight = 0
-    /// Identifies the user and the checkout of a peer in development mode. It is nil for other peers, and for those of 0.4.0.
+    /// Identifies the user and the checkout of a peer in development mode. It is nil for other peers.
     package var developmentScope: UInt64?
     /// Whether the sender has dialled through a relay.
     package var isTunnelled = false

@@ -22,7 +22,7 @@ extension PeerChannelHandler {
 
     /// Returns the reason why the sender cannot belong to this cluster, or `nil` if it can.
     private func incompatibility(with hello: WireHello, role: PeerRole) -> ForeignReason? {
-        if !transport.acceptsDevelopmentScope(of: hello, role: role) {
+        if !transport.acceptsDevelopmentScope(of: hello) {
             return .cluster
         }
         if hello.settings != transport.localHello.settings {

@@ -59,15 +59,15 @@ import Testing
         #expect(warnings.isEmpty)
     }
 
-    /// The second peer has the name, the ports and the hello frame of 0.4.0.
+    /// The second peer is configured with the addresses of the development cluster.
     @Test func developmentPeerJoinsAPeerWithoutAScope() async throws {
-        let current = developmentConfiguration(in: scope)
-        #expect(current.bind.port == 17_600 + Int(publicHash("shop") % 50) * 8)
-        var released = current
-        released.developmentScope = nil
-        let counts = try await memberCounts(of: [current, released])
+        let development = developmentConfiguration(in: scope)
+        #expect(development.bind.port == 17_600 + Int(publicHash("shop") % 50) * 8)
+        var configured = development
+        configured.developmentScope = nil
+        let counts = try await memberCounts(of: [development, configured])
         #expect(counts == [2, 2])
-        #expect(warnings.count { $0.contains("does not keep users and checkouts apart") } == 1)
+        #expect(warnings.isEmpty)
     }
 
     @Test func ninthInstanceIsToldThatAllDevelopmentPortsAreInUse() async throws {
