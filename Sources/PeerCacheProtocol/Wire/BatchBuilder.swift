@@ -58,20 +58,15 @@ package struct BatchBuilder: ~Copyable {
             entry.value = arena.data(WireAbsence.value)
             entry.absence_ttl_ms = entry.ttl_ms
             entry.absence_tags = arena.data(content ?? .empty)
-            entry.ttl_ms = WireEncoder.encoded(WireAbsence.compatibleTTL(info.ttl, hasTags: info.tagCount > 0))
         } else if let content {
             let (tags, value) = info.split(content)
-            if tags.isEmpty {
-                entry.value = arena.data(value)
-            } else {
-                entry.tags = arena.data(tags)
-                entry.tagged_value = arena.data(value)
-            }
+            entry.tags = arena.data(tags)
+            entry.value = arena.data(value)
         } else if info.sourceVersion > 0 {
             entry.value = withUnsafeBytes(of: info.sourceVersion.bigEndian) { arena.data($0) }
         }
 
-        entryBytes += entry.key.len + entry.tags.len + entry.value.len + entry.tagged_value.len + entry.absence_tags.len
+        entryBytes += entry.key.len + entry.tags.len + entry.value.len + entry.absence_tags.len
         entries.append(entry)
     }
 

@@ -78,12 +78,12 @@ package enum PayloadDecoder {
 
     private static func entry(_ message: Peercache__Entry, cacheCount: Int) throws(WireError) -> WireEntry {
         let key = try WireDecoder.key(message.key)
-        // Only values have tags. Version 0.4.0 marks a value with more than seven tags as a tombstone.
-        let rawKind = message.tags.len > 0 ? WireEntry.Kind.value.rawValue : message.kind
+        // A peer of 0.7.0 sends a value that has tags in a field of its own.
         let value = message.tagged_value.len > 0 ? message.tagged_value : message.value
         let tags = ValueTags(UnsafeRawBufferPointer(message.tags))
         guard message.cache < UInt32(clamping: cacheCount) else { throw .undecodable }
-        guard let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
+        guard let kind = WireEntry.Kind(rawValue: message.kind), let tags else { throw .undecodable }
+        guard kind == .value || tags.isEmpty else { throw .undecodable }
         var decoded = WireEntry(
             cache: Int(message.cache),
             key: key,
@@ -97,9 +97,8 @@ package enum PayloadDecoder {
         decoded.isLoaded = message.loaded != 0
         if kind == .tombstone, WireAbsence.isAbsence(by: decoded.value) {
             guard let absenceTags = ValueTags(UnsafeRawBufferPointer(message.absence_tags)) else { throw .undecodable }
-            let absenceTTL = WireDecoder.ttl(message.absence_ttl_ms)
-            decoded.tags = absenceTTL == nil ? .unknown : absenceTags
-            decoded.ttl = absenceTTL ?? decoded.ttl
+            decoded.tags = absenceTags
+            decoded.ttl = WireDecoder.ttl(message.absence_ttl_ms)
         }
         return decoded
     }

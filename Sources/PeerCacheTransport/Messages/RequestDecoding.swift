@@ -143,8 +143,7 @@ extension ContentView {
         let isMarkedAsRemoval = wire.has(.tombstone) || wire.kind == .remove
         let isReplicated = wire.kind == .replicate || wire.kind == .quorumStore
 
-        // Only values have tags, so tags override the mark.
-        if !isMarkedAsRemoval || !wire.tags.isEmpty {
+        if !isMarkedAsRemoval {
             let writeKind: WriteKind = wire.has(.fill) ? .fill : .explicit
             self = .value(wire.value, ttl: wire.ttlDuration, writeKind, tags: wire.tags)
         } else if wire.kind == .endLease, wire.ttl != nil {
@@ -157,9 +156,6 @@ extension ContentView {
     }
 
     private static func absence(in wire: WireRequest) -> ContentView {
-        guard let ttl = wire.absenceTTL else {
-            return .absence(ttl: wire.ttlDuration ?? .zero, tags: WireAbsence.unknownTags)
-        }
-        return .absence(ttl: ttl.duration, tags: wire.absenceTags)
+        .absence(ttl: wire.absenceTTL?.duration ?? .zero, tags: wire.absenceTags)
     }
 }

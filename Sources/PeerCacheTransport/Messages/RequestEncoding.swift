@@ -31,7 +31,6 @@ extension Message {
             wire.set(.tombstone)
             wire.ttlDuration = ttl
             wire.absenceTTL = wire.ttl
-            wire.ttl = WireAbsence.compatibleTTL(wire.ttl, hasTags: !tags.isEmpty)
             tags.bytes.withUnsafeBytes { tagBytes in
                 wire.absenceTags = tagBytes
                 WireAbsence.value.withUnsafeBytes { append(&wire, value: $0, to: &frames) }

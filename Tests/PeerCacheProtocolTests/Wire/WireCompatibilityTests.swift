@@ -146,9 +146,9 @@ import Testing
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 27, 28, 29, 30, 5])
     }
 
-    /// Version 0.4.0 sends a tagged value either in field 3 with short tags in field 8, or in field 61 with the kind of a tombstone.
-    @Test(arguments: [[0x1A, 1, 42, 0x42, 4, 7, 0, 0, 0], [0x38, 1, 0xEA, 0x03, 1, 42]] as [[UInt8]])
-    func taggedEntryOfReleasedRevisionIsDecoded(valueFields: [UInt8]) throws {
+    /// A tagged value is in field 3, or in field 61 if version 0.7.0 has sent it.
+    @Test(arguments: [[0x1A, 1, 42], [0xEA, 0x03, 1, 42]] as [[UInt8]])
+    func taggedEntryIsDecodedFromEitherField(valueFields: [UInt8]) throws {
         let tags: [UInt8] = [7, 0, 0, 0, 0, 0, 0, 1]
         let keyAndTagsHeader: [UInt8] = [0x12, 1, 107, 0xE2, 0x03, 8]
         let entry = keyAndTagsHeader + tags + valueFields
@@ -163,6 +163,19 @@ import Testing
             }
         }
         #expect(values == [[42]])
+    }
+
+    @Test func tombstoneWithTagsIsRejected() {
+        let keyAndKind: [UInt8] = [0x12, 1, 107, 0x38, 1]
+        let tags: [UInt8] = [0xE2, 0x03, 8, 7, 0, 0, 0, 0, 0, 0, 1]
+        let entry = keyAndKind + tags
+        let bucket: [UInt8] = [0x22, UInt8(entry.count)] + entry
+        let batch: [UInt8] = [0x0A, 1, 99, 0x12, UInt8(bucket.count)] + bucket
+        #expect(throws: WireError.undecodable) {
+            try batch.withUnsafeBytes { bytes in
+                _ = try PayloadDecoder.transferBatch(bytes) { _, _ in }
+            }
+        }
     }
 
     /// This test covers details of the encoding that the field numbers do not describe. Examples are values that are offset by one, and
