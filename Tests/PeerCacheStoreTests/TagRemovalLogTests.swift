@@ -79,16 +79,6 @@ import Testing
         #expect(fixture.read(key) != nil)
     }
 
-    @Test func truncatedTagsMatchInBothDirections() {
-        let old = fixture.key("old")
-        let new = fixture.key("new")
-        store(old, tags: [HashedTag(rawValue: UInt64(tag(1).lowerHalf))], at: 1)
-        store(new, tags: [tag(2)], at: 1)
-        remove([tag(1), HashedTag(rawValue: UInt64(tag(2).lowerHalf))], at: 2)
-        #expect(fixture.read(old) == nil)
-        #expect(fixture.read(new) == nil)
-    }
-
     @Test(arguments: [false, true]) func removedValuesStayRemovedAfterTheirRecordIsDiscarded(sweepsInBackground: Bool) {
         let stored = fixture.key("stored")
         let late = fixture.key("late")

@@ -80,12 +80,7 @@ package final class PendingRemovals: Sendable {
 
     package func covers(_ tags: ValueTags, in cache: CacheIndex) -> Bool {
         guard !isIdle, !tags.isEmpty, let pending = state.withLock({ $0.tags[cache] }) else { return false }
-        return tags.tags.contains { tag in
-            if tag == .wildcard || pending[tag] != nil {
-                return true
-            }
-            return tag.isTruncated && pending.keys.contains(where: tag.matches)
-        }
+        return tags.tags.contains { $0 == .wildcard || pending[$0] != nil }
     }
 
     func enqueue(_ tags: [HashedTag], in cache: CacheIndex) {

@@ -1,8 +1,6 @@
 internal import PeerCacheCore
 
 /// One generation of a ``TagRemovalLog``. This hash table uses linear probing and has a fixed size, so its memory use is known exactly.
-///
-/// The table is indexed by the lower half of a tag's hash, so that a lookup also finds truncated tags (``HashedTag/isTruncated``).
 struct TagRemovalTable: Sendable {
     private struct Slot {
         var tag = HashedTag(rawValue: 0)
@@ -34,23 +32,21 @@ struct TagRemovalTable: Sendable {
     /// Whether a record in the table removes a value that has this tag and was written at `clock`.
     func removes(_ tag: HashedTag, in cache: CacheIndex, clock: ClockReading) -> Bool {
         guard count > 0 else { return false }
-        let index = probe(tag) { slot in
-            slot.cache == cache && slot.clock >= clock && slot.tag.matches(tag)
-        }
-        return !slots[index].isEmpty
+        let slot = slots[probe(tag, in: cache)]
+        return !slot.isEmpty && slot.clock >= clock
     }
 
     /// Whether the table has this record, or a later one for the same tag.
     func contains(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
         guard count > 0 else { return false }
-        let index = probe(record.tag) { $0.cache == cache && $0.tag == record.tag }
+        let index = probe(record.tag, in: cache)
         return slots[index].clock >= record.clock
     }
 
     /// Adds a record, or raises the clock of an existing one. Returns false if the table is full.
     mutating func insert(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
         guard !slots.isEmpty else { return false }
-        let index = probe(record.tag) { $0.cache == cache && $0.tag == record.tag }
+        let index = probe(record.tag, in: cache)
         if slots[index].isEmpty {
             guard count < slots.count / 2 else { return false }
             count += 1
@@ -65,12 +61,12 @@ struct TagRemovalTable: Sendable {
         }
     }
 
-    /// Returns the index of the first matching slot in the tag's probe sequence, or of the empty slot that ends the sequence.
-    private func probe(_ tag: HashedTag, matching isMatch: (Slot) -> Bool) -> Int {
+    /// Returns the index of the tag's slot, or of the empty slot that ends its probe sequence.
+    private func probe(_ tag: HashedTag, in cache: CacheIndex) -> Int {
         let mask = slots.count - 1
-        let mixed = UInt64(tag.lowerHalf) &* 0x9E37_79B9_7F4A_7C15  // The factor is 2^64 divided by the golden ratio.
+        let mixed = tag.rawValue &* 0x9E37_79B9_7F4A_7C15  // The factor is 2^64 divided by the golden ratio.
         var index = Int(truncatingIfNeeded: mixed >> 32) & mask
-        while !slots[index].isEmpty, !isMatch(slots[index]) {
+        while !slots[index].isEmpty, slots[index].cache != cache || slots[index].tag != tag {
             index = (index + 1) & mask
         }
         return index
