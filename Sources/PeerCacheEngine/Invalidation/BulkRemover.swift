@@ -75,7 +75,7 @@ package final class BulkRemover: Sendable {
 
     /// Invalidates the near caches that a removal's caller does not contact. Call this after the removal has been applied here.
     func invalidateReaders(except recipients: [UInt32]) -> PendingReaders? {
-        // A caller of 0.6.0 names no recipients when it clears a cache.
+        // Another region names no recipients when it clears a cache.
         guard !recipients.isEmpty, let wait = nearCache.readerWait else { return nil }
         return coherence.acknowledgements.invalidateReaders(of: cache, waiting: wait, except: recipients)
     }

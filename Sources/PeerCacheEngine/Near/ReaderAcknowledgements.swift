@@ -103,8 +103,7 @@ final class ReaderAcknowledgements: Sendable {
         // Reads that fill the connection must not make a healthy reader look sick. The deadline keeps these requests from piling up.
         connection.call(message, until: deadline, waiting: policy, ignoresRequestLimit: true) { [self] response in
             switch response {
-            // A peer of 0.6.0 rejects the request, but only after it has applied the invalidations that preceded it.
-            case .ok, .rejected(.unsupported):
+            case .ok:
                 sender.recordAcknowledgement(through: number, by: reader)
                 completion(true)
             // The connection was a duplicate, and has just been replaced.

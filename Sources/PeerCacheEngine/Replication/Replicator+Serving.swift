@@ -124,9 +124,6 @@ extension Replicator {
     }
 
     private func serveVoter(_ pull: PullRequest, _ reply: Reply, sizes: QuorumSizes) {
-        // A voter of 0.6.0 asks to skip a cache that it knows with other options, but needs the stamps for its watermarks.
-        var pull = pull
-        pull.skipped = []
         guard let batch = voterExchange(for: sizes).transferBatch(pull, withExpired: true) else {
             reply.reject(.notReplica)
             return

@@ -24,8 +24,7 @@ struct RemovalServer: Sendable {
             reply.reject(.malformed)
             return
         }
-        // Another region names the cache without a version, and may not know this region's versions.
-        let cleared = [cache].compactMap { $0 } + (scope.isFromRegion ? versions(namedBy: message) : [])
+        let cleared = [cache].compactMap { $0 } + versions(reachedBy: message, scope)
         for cache in cleared {
             cache.bulkRemover.receiveClear(upTo: stamp)
             relay(.all, in: cache, upTo: stamp, scope, reply)
@@ -73,10 +72,10 @@ struct RemovalServer: Sendable {
             reply.send(.ok)
             return
         }
-        let versions = versions(namedBy: message)
+        let versions = versions(reachedBy: message, scope)
         let apply = { @Sendable [self] in
             for version in versions {
-                passOn(removals, to: version, scope)
+                passOn(removals, to: version)
             }
             if let cache {
                 cache.bulkRemover.receive(removals.records)
@@ -93,18 +92,18 @@ struct RemovalServer: Sendable {
         }
     }
 
-    /// Returns the versions of a cache that a request names without a version.
-    private func versions(namedBy message: IncomingMessage) -> [UntypedCache] {
+    /// Returns the versions to pass a removal on to. Another region names the cache without a version, because it may not know this
+    /// region's versions. A caller in this region addresses each version itself.
+    private func versions(reachedBy message: IncomingMessage, _ scope: RemovalScope) -> [UntypedCache] {
+        guard scope.isFromRegion else { return [] }
         let name = String(decoding: message.cache, as: UTF8.self)
         return caches.versions(of: name).filter(\.descriptor.isVersion)
     }
 
-    /// Applies a tag removal to a version. Another region does not know the version, and an older peer does not know its tags' hashes.
-    private func passOn(_ removals: WireTagRemovals, to version: UntypedCache, _ scope: RemovalScope) {
+    /// Applies another region's tag removal to a version.
+    private func passOn(_ removals: WireTagRemovals, to version: UntypedCache) {
         version.bulkRemover.receive(removals.records)
-        // If the caller is an older peer, so may be other recipients, which do not pass the removal on to the version.
-        let recipients = scope.isFromRegion ? removals.recipients : []
-        tagForwarder.forward(removals.records, of: version.descriptor, except: recipients)
+        tagForwarder.forward(removals.records, of: version.descriptor, except: removals.recipients)
         version.derivedValues.startRemovingDerivedValues(of: .tags(removals.records.map(\.tag)))
     }
 

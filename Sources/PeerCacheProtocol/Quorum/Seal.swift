@@ -42,7 +42,7 @@ package struct SealResponse: Hashable, Sendable {
     package var lists: [OpenList]
     /// The times at which the peer last discarded these slots.
     package var discardTimes: [SlotsSince]
-    /// The responding peer's clock reading for this placement (``VoterList/since``). Older versions of the library send zero.
+    /// The responding peer's clock reading for this placement (``VoterList/since``).
     package var since = ClockReading.zero
     /// The slots for which the peer knows of a vote under an earlier placement.
     package var previouslyVoted = SlotSet()

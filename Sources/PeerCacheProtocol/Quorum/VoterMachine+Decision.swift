@@ -136,8 +136,7 @@ extension VoterMachine {
         guard lowestPeerPlacementTime < latest else { return }
         for peer in present {
             guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
-            // Older versions of the library report no time, so sealing them again would not help.
-            guard peerState.placementTime > .zero, peerState.placementTime < latest else { continue }
+            guard peerState.placementTime < latest else { continue }
             responses.change(peer) { $0.sealed.remove(slot) }
             pendingSeals.insert(slot, for: peer)
         }

@@ -162,8 +162,7 @@ extension VoterMachine {
         }
         responses[peer] = peerState
 
-        let knownTimes = responses.values.lazy.map(\.placementTime).filter { $0 > .zero }
-        lowestPeerPlacementTime = knownTimes.min() ?? .max
+        lowestPeerPlacementTime = responses.values.lazy.map(\.placementTime).min() ?? .max
     }
 
     /// Adds the lists in a response to this peer's open lists. If a slot has no room for a list, the peer is sealed again later.

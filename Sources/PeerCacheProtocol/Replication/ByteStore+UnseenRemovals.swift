@@ -66,9 +66,7 @@ extension ByteStore {
 
         let isLastRemoval = diverged.isRemoval && !diverged.stamp.isReplay
         let removedAt: Stamp = isLastRemoval ? diverged.stamp : diverged.lastRemoval
-        // A 0.5.0 peer replays a value with the preceding stamp, which enters the history.
-        let isReplayOfValue = diverged.stamp == established.stamp && removedAt.clock == established.stamp.clock
-        guard !isReplayOfValue, !wasSeen(removedAt, byWriterOf: established.stamp) else { return nil }
+        guard !wasSeen(removedAt, byWriterOf: established.stamp) else { return nil }
         return removedAt.clock > established.lastRemoval.clock ? removedAt.clock : nil
     }
 

@@ -340,7 +340,7 @@ import Testing
         #expect(entry?.stamp == Self.lateWrite)
     }
 
-    @Test(arguments: [false, true], [Arrival.replay, .write, .replayAndWrite])
+    @Test(arguments: [false, true], Arrival.allCases)
     func arrivalBeforeTheMergeHidesNoRemoval(establishedIsLocal: Bool, arrival: Arrival) throws {
         let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
             diverged.applyTombstone(key, divergedStamp(20))
@@ -379,10 +379,8 @@ import Testing
 
     enum Arrival: CaseIterable {
         case replay
-        case replayByPreviousRelease
         case write
         case replayAndWrite
-        case replayByPreviousReleaseAndWrite
     }
 
     private static let lateWrite = StoreFixture.stamp(30, origin: 1000)
@@ -391,13 +389,8 @@ import Testing
         switch arrival {
         case .replay:
             replica.applyTombstone(key, Self.lateWrite.replay)
-        case .replayByPreviousRelease:
-            replica.applyTombstone(key, Self.lateWrite.predecessor)
         case .write:
             replica.apply(key, Self.lateWrite)
-        case .replayByPreviousReleaseAndWrite:
-            deliver(.replayByPreviousRelease, to: replica)
-            deliver(.write, to: replica)
         case .replayAndWrite:
             deliver(.replay, to: replica)
             deliver(.write, to: replica)
