@@ -60,9 +60,7 @@ struct FeedStandby: Sendable {
 
     private func uncoveredCaches(under lease: LeaseRecord?) -> Set<String> {
         // A free lease is taken within a moment. If the lease cannot be read, this instance may be in a minority.
-        guard let lease else { return [] }
-        // Earlier releases do not publish their coverage.
-        guard let coverage = lease.feed else { return Set(peer.feedCacheNames) }
+        guard let coverage = lease?.feed else { return [] }
         return coverage.missing(of: peer.feedCacheNames, rules: source.rules)
     }
 }

@@ -10,8 +10,8 @@ struct LeaseRecord: Codable, Equatable, Sendable {
     /// The number of renewals. It makes each renewal visible to the instances that are waiting for the lease.
     var renewals = 0
     var isReleased = false
-    /// Whether a singleton's holder is an observer without `allowingObservers()`. It is nil in claims, and if an older version wrote it.
+    /// Whether a singleton's holder is an observer without `allowingObservers()`. It is nil in claims.
     var isRestricted: Bool?
-    /// What the holder of a change feed keeps fresh. It is nil in other leases, and if an older version wrote it.
+    /// What the holder of a change feed keeps fresh. It is nil in other leases.
     var feed: FeedCoverage?
 }

@@ -10,7 +10,7 @@ struct LeaseWatcher {
         /// A member, or an observer that the application has allowed to run the singleton.
         case intended
         case restrictedObserver
-        /// There is no record, or an older version wrote it on a peer that is not in the member list.
+        /// No record has been seen.
         case unknown
     }
 
@@ -45,7 +45,7 @@ struct LeaseWatcher {
         let advanced = cluster.clock.advancedTime
         observe(stored, now: now, advanced: advanced)
         if isRestricted, let stored {
-            lastRole = Self.role(ofHolderOf: stored, in: cluster)
+            lastRole = stored.isRestricted == true ? .restrictedObserver : .intended
         }
 
         guard !yieldsToMembers else { return false }
@@ -79,14 +79,6 @@ struct LeaseWatcher {
         }
         record = stored
         changedAt = now
-    }
-
-    private static func role(ofHolderOf record: LeaseRecord, in cluster: Cluster) -> Role {
-        if let isRestricted = record.isRestricted {
-            return isRestricted ? .restrictedObserver : .intended
-        }
-        // The member list includes departed members, but no observers.
-        return cluster.member(record.peer) == nil ? .unknown : .intended
     }
 
     /// Whether this instance is an observer that must leave the lease to other instances (`decisions.md, "Coordination"`).

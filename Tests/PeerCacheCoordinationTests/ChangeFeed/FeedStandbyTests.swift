@@ -119,20 +119,6 @@ import Testing
         }
     }
 
-    /// An earlier release holds the same lease, but publishes nothing in it.
-    @Test func instanceReadsAllItsCachesIfTheHoldersCoverageIsUnknown() async throws {
-        try await withPeers { cluster in
-            let earlier = cluster.peers[0].singleton("feed:db", requiresMajority: true) { try await ClusterClock.sleep(for: .hours(1)) }
-            let canary = feed([Self.offers], on: cluster.peers[1])
-            try await running(earlier) {
-                try await running(canary) {
-                    try await expectFollows(cache("offers", on: cluster.peers[1]))
-                    #expect(!canary.status.isHolder)
-                }
-            }
-        }
-    }
-
     @Test func ruleThatTheHolderLacksIsCheckedByItsOwnInstance() async throws {
         try database.execute(all: ChangeFeed.Triggers.sqlite([Self.prices]).reversal())
         let unrelated = ChangeFeed.Triggers.sqlite([.all(table: "settings", cache: "prices")])

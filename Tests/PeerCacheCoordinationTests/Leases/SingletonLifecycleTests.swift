@@ -142,20 +142,6 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         }
     }
 
-    /// The records of 0.4.0 do not state the holder's role.
-    @Test func observerDoesNotTakeOverFromAMemberOfTheEarlierRelease() async throws {
-        try await withTestCluster(2, configure: { $0 = testConfiguration() }) { cluster in
-            let holder = cluster.peers[1]
-            let record = LeaseRecord(peer: holder.id, claimant: 1, token: 1, isReleased: true)
-            try await holder.leaseCache("peercache.singletons").set("job", record)
-            try await cluster.stop(holder)
-            try await withObserver(of: cluster) { observer in
-                try await withService(observer.idleSingleton()) { _ in try await ClusterClock.sleep(for: .seconds(75)) }
-                #expect(observer.starts() == 0)
-            }
-        }
-    }
-
     @Test func observerDoesNotTakeOverFromAnAllowedObserver() async throws {
         try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
             try await withObserver(of: cluster) { worker in
@@ -165,22 +151,6 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
             try await withObserver(of: cluster) { command in
                 try await withService(command.idleSingleton()) { _ in try await ClusterClock.sleep(for: .seconds(75)) }
                 #expect(command.starts() == 0)
-            }
-        }
-    }
-
-    /// A program of 0.4.0 whose workers are observers makes the same calls as a command, and must keep running its work.
-    @Test func observerContinuesTheWorkOfAnObserverOfTheEarlierRelease() async throws {
-        try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
-            let record = LeaseRecord(peer: "an earlier observer", claimant: 1, token: 1, isReleased: true)
-            try await cluster.peers[0].leaseCache("peercache.singletons").set("job", record)
-            try await withObserver(of: cluster) { observer in
-                try await withService(observer.idleSingleton()) { _ in
-                    try await ClusterClock.sleep(for: .seconds(55))
-                    #expect(observer.starts() == 0)
-                    try await ClusterClock.sleep(for: .seconds(7))
-                    #expect(observer.starts() == 1)
-                }
             }
         }
     }
