@@ -48,19 +48,13 @@ extension ByteBuffer {
         switch cached {
         case .uncacheable(let counts):
             writeInteger(EntryKind.uncacheable.rawValue)
-            // Older peers take any further bytes to mean that the body was too large, and bypass the cache too.
-            if counts != .bypassingAll {
-                writeBytes(counts.bytes)
-            }
+            writeBytes(counts.bytes)
         case .varies(let variants):
             writeMultipleIntegers(EntryKind.varies.rawValue, variants.id, UInt16(clamping: variants.headerNames.count))
             for name in variants.headerNames {
                 try writeShortString(name.rawName)
             }
-            // Peers of 0.5.0 neither write nor read this time.
-            if variants.createdAt.milliseconds > 0 {
-                writeInteger(variants.createdAt.milliseconds)
-            }
+            writeInteger(variants.createdAt.milliseconds)
         case .page(let page):
             reserveCapacity(page.body.readableBytes + Self.typicalHeadBytes)
             writeInteger(EntryKind.page.rawValue)
@@ -114,6 +108,7 @@ extension ByteBuffer {
     fileprivate mutating func readCachedResponse() throws -> CachedResponse {
         switch EntryKind(rawValue: try readRequiredInteger(as: UInt8.self)) {
         case .uncacheable:
+            // Version 0.7.0 omits the counts if all requests bypass the cache.
             return .uncacheable(UnsharedCounts(bytes: readableBytesView) ?? .bypassingAll)
         case .varies:
             return .varies(try readVariants())
@@ -128,6 +123,7 @@ extension ByteBuffer {
         let id = try readRequiredInteger(as: UInt64.self)
         let count = try readRequiredInteger(as: UInt16.self)
         let names = try (0..<count).map { _ in try readFieldName() }
+        // Version 0.7.0 omits a time of zero.
         let createdAt = WallTime(milliseconds: readInteger(as: UInt64.self) ?? 0)
         return Variants(id: id, headerNames: names, createdAt: createdAt)
     }

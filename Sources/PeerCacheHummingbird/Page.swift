@@ -18,11 +18,11 @@ final class Page: Sendable {
     let policy: CachePolicy
     /// The cluster time at which the response was generated.
     let generatedAt: WallTime
-    /// The cluster time at which the handler ended, whereas ``generatedAt`` is its start. Older versions do not store this time.
+    /// The cluster time at which the handler ended, whereas ``generatedAt`` is its start.
     let completedAt: WallTime
     /// The responses that could not replace this page after it had expired.
     let unsharedCounts: UnsharedCounts
-    /// The ``RequestDirectives/scheme`` of the request that generated the page. It is nil if an older PeerCache version stored the page.
+    /// The ``RequestDirectives/scheme`` of the request that generated the page. It is nil in pages that 0.5.0 or older has left in a tier.
     let scheme: String?
     /// The entity tag, without the `W/` prefix of a weak tag.
     let entityTag: Substring

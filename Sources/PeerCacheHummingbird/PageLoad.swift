@@ -10,9 +10,6 @@ internal import PeerCacheCore
 /// A load has two outcomes. ``run(_:)`` returns the entry for the cache, for which other requests may be waiting. ``result`` holds the
 /// response to this particular request. Only a cacheable response replaces a page that may still be served.
 struct PageLoad {
-    /// The time to live of a marker that applies only to some requests. It is short, because older peers apply it to all requests, and do
-    /// not remove it if the URL's bodies are streamed.
-    private static let partialMarkerTTL = Duration.seconds(3_600)
     /// How long a stale page is served after an error before the handler is retried.
     static let pauseAfterError = Duration.seconds(2)
     /// An entry with this time to live expires at once, and stays in the cache for `staleFor`.
@@ -166,7 +163,7 @@ struct PageLoad {
             let bypass = cache.bypassMarker(afterFailure: hasFailed)
             return Loaded(bypass.marker, ttl: bypass.ttl)
         }
-        return Loaded(.uncacheable(counts), ttl: Self.partialMarkerTTL)
+        return Loaded(.uncacheable(counts), ttl: ResponseCache.markerTTL)
     }
 
     // MARK: Variants

@@ -141,7 +141,7 @@ public struct ResponseCache: Sendable {
     }
 
     /// Returns the cache key for a URL, or nil if the URL cannot be cached. A newline separates the host from the path. Neither can contain
-    /// a newline, so two URLs never have the same key. The key also differs from all keys of older peers, which use no separator.
+    /// a newline, so two URLs never have the same key.
     static func key(_ host: String, _ path: String) -> String? {
         guard path.utf8.first == UInt8(ascii: "/") else { return nil }
         let key = lowercasedASCII(host) + "\n" + path

@@ -125,16 +125,18 @@ import PeerCacheTestTraits
         #expect(other.headerNames == variants.headerNames)
     }
 
-    @Test func markersKeepTheFormatOfOlderPeers() throws {
+    @Test func markersAreDecodedWithAndWithoutCounts() throws {
         var partial = UnsharedCounts.zero
         partial.add(.cookie)
-        let markers: [([UInt8], UnsharedCounts)] = [([0], .bypassingAll), ([0, 1], .bypassingAll), ([0, 0, 1, 0], partial)]
+        let markers: [([UInt8], UnsharedCounts)] = [
+            ([0], .bypassingAll), ([0, 1], .bypassingAll), ([0, 2, 2, 2], .bypassingAll), ([0, 0, 1, 0], partial),
+        ]
         for (bytes, expected) in markers {
             let decoded = try ValueCodec.cachedResponse.decode(ByteBuffer(bytes: bytes))
             guard case .uncacheable(let counts) = decoded else { throw MalformedResponseError() }
             #expect(counts == expected)
         }
-        #expect(try ValueCodec.cachedResponse.encode(.uncacheable(.bypassingAll)) == ByteBuffer(bytes: [0]))
+        #expect(try ValueCodec.cachedResponse.encode(.uncacheable(.bypassingAll)) == ByteBuffer(bytes: [0, 2, 2, 2]))
         #expect(try ValueCodec.cachedResponse.encode(.uncacheable(partial)) == ByteBuffer(bytes: [0, 0, 1, 0]))
     }
 }
