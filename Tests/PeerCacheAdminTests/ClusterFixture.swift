@@ -272,7 +272,8 @@ extension PeerStatus.Cache {
             reads: durations,
             loaders: loaders,
             entries: entries,
-            bytes: entries * size
+            bytes: entries * size,
+            hasLoader: true
         )
     }
 }

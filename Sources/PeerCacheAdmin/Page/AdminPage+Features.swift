@@ -12,13 +12,13 @@ extension AdminPage {
     private var missingReportsNote: HTML {
         guard !features.missingMembers.isEmpty else { return .none }
         let names = HTML.name(Finding.list(features.missingMembers))
-        return "<p class=\"idle\">These counts and holders omit peers that run an earlier version or sent no report: \(names).</p>"
+        return "<p class=\"idle\">These counts and holders omit peers that sent no report: \(names).</p>"
     }
 
     // MARK: Coordination
 
     private var limiters: Table {
-        // A limiter that only observers or earlier versions use is known by its cache alone.
+        // A limiter that only observers use is known by its cache alone.
         var bytesByName: [String: Int] = [:]
         for cache in allCaches where cache.name.hasPrefix(LibraryCaches.limiterPrefix) {
             let name = String(cache.name.trimmingPrefix(LibraryCaches.limiterPrefix))

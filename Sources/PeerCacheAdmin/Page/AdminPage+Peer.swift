@@ -46,13 +46,13 @@ extension AdminPage {
             let commands = NumberFormat.count(redis.commandsPerSecond)
             fields.add("Redis clients", "\(redis.clients) of \(redis.clientsMax), \(commands) commands/s")
         }
-        if report.caches.contains(where: { $0.hasLoader != false }) {
+        if report.caches.contains(where: \.hasLoader) {
             fields.add("Loaders", "\(report.loadersRunning) running")
         }
         fields.add("Event loops", text: report.loopDelayText)
         fields.add("Process", text: report.processText)
         fields.add("Member list", "<code>\(report.digest)</code>, unchanged for \(NumberFormat.span(.seconds(report.digestSeconds)))")
-        for region in report.regions ?? [] {
+        for region in report.regions {
             fields.add("Region \(region.name)", .name(region.stateText))
         }
         return "<section><h2>Status</h2>\(fields.html)</section>"
@@ -83,9 +83,6 @@ extension PeerStatus {
     }
 
     fileprivate var connectionsText: String {
-        guard let plainConnections else {
-            return "\(connections)"
-        }
         if plainConnections != 0 {
             return "\(connections), \(plainConnections) not encrypted"
         }

@@ -2,7 +2,7 @@ extension AdminPage {
     /// The overview's section on the remote regions, each in the worst state that any peer reports.
     var regions: HTML {
         var worstByName: [String: PeerStatus.Region] = [:]
-        for region in status.reported.flatMap({ $0.regions ?? [] }) {
+        for region in status.reported.flatMap(\.regions) {
             var worst = worstByName[region.name] ?? region
             worst.isReached = worst.isReached && region.isReached
             worst.behindMilliseconds = max(worst.behindMilliseconds, region.behindMilliseconds)

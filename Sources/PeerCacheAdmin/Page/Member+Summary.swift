@@ -2,7 +2,7 @@ internal import PeerCacheMembership
 
 /// Describes a member's state for the findings and the pages.
 extension ClusterStatus.Member {
-    private var reportsStall: Bool { reported?.conditions?.contains { $0.kind == .stalledProcess } ?? false }
+    private var reportsStall: Bool { reported?.conditions.contains { $0.kind == .stalledProcess } ?? false }
 
     var hasSteppedBack: Bool { status == .alive && reported?.hasSteppedBack == true }
 

@@ -64,7 +64,7 @@ extension ClusterStatus {
         let names = caches.map(\.name)
         let fullPeers = members.filter { member in
             guard let report = member.reported else { return false }
-            return report.caches.contains { names.contains($0.name) && ($0.evictions ?? 0) > 0 }
+            return report.caches.contains { names.contains($0.name) && $0.evictions > 0 }
         }
         let rate = NumberFormat.count(Self.totals(caches).evictions)
         let source = names.count == 1 ? "" : " from \(Finding.list(names))"

@@ -23,7 +23,7 @@ struct CacheTotals: Sendable {
     var evictions = 0.0
     /// Whether evictions lose data because the entries cannot be reloaded. It is false if any peer reports false.
     var isIrreplaceable: Bool?
-    /// Whether any peer can load values. Peers on earlier versions do not report this and are assumed to have a loader.
+    /// Whether any peer can load values.
     var hasLoader = false
     var failure: PeerStatus.LoadFailure?
     /// The number of seconds spent on reads and on loads, per second of elapsed time.
@@ -55,26 +55,26 @@ struct CacheTotals: Sendable {
         own += Double(cache.own) / window
         peer += Double(cache.peer) / window
         misses += Double(cache.misses) / window
-        nilHits += Double(cache.nilHits ?? 0) / window
+        nilHits += Double(cache.nilHits) / window
         loads += Double(cache.loads) / window
         loadErrors += Double(cache.loadErrors) / window
         refused += Double(cache.refused) / window
         writes += Double(cache.writes) / window
-        evictions += Double(cache.evictions ?? 0) / window
+        evictions += Double(cache.evictions) / window
         Self.add(cache.reads, to: &readHistogram)
         Self.add(cache.loaders, to: &loadHistogram)
         entries += cache.entries
         bytes += cache.bytes
         recentReadCount &+= cache.readCount
         for cause in MissCause.allCases {
-            missRates[cause, default: 0] += Double(cache.missCauses?[cause.rawValue] ?? 0) / window
+            missRates[cause, default: 0] += Double(cache.missCauses[cause.rawValue] ?? 0) / window
         }
 
-        if cache.hasLoader != false {
+        if cache.hasLoader {
             hasLoader = true
         }
-        if let reported = cache.isIrreplaceable, isIrreplaceable != false {
-            isIrreplaceable = reported
+        if isIrreplaceable != false {
+            isIrreplaceable = cache.isIrreplaceable
         }
         if let reported = cache.costs {
             add(reported, window: window)

@@ -129,7 +129,7 @@ extension ClusterStatus {
         guard let first = unready.first else { return nil }
 
         // A rejected peer knows no other members, so it is the only peer in the list.
-        if let reason = first.reported?.joinRejection {
+        if let reason = first.reported?.joinRejections.first {
             return .wrong(
                 title: "\(first.title) cannot join the cluster",
                 detail: "\(Finding.capitalized(reason)).",
@@ -165,7 +165,7 @@ extension ClusterStatus {
     }
 
     private var delayedRegions: [Finding] {
-        let reports = reported.flatMap { $0.regions ?? [] }
+        let reports = reported.flatMap(\.regions)
         let delayed = reports.filter { !$0.isReached || $0.delay > Self.regionDelayMax }
         let reportsByRegion = Dictionary(grouping: delayed, by: \.name)
         return reportsByRegion.sorted { $0.key < $1.key }.map { name, reports in
@@ -187,7 +187,7 @@ extension ClusterStatus {
     }
 
     private var unacknowledgedInvalidations: Finding? {
-        let count = reported.compactMap(\.unconfirmedRemovals).reduce(0, +)
+        let count = reported.map(\.unconfirmedRemovals).reduce(0, +)
         guard count > 0 else { return nil }
         return .moving(
             title: "\(NumberFormat.count(count, "invalidation is", "invalidations are")) unacknowledged",

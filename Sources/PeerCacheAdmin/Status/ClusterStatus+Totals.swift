@@ -19,16 +19,13 @@ extension ClusterStatus {
         return sortedByName.sorted { $0.readCount > $1.readCount }
     }
 
-    /// The cluster's hit ratio, and its estimated value with half or twice the memory. Nil if there were no reads or no peer has estimates.
+    /// The cluster's hit ratio, and its estimated value with half or twice the memory. Nil if there were no reads.
     var hitRatios: HitRatios? {
-        let reports = reported.filter { $0.hitsLostByHalf != nil }
-        guard !reports.isEmpty else { return nil }
-
         var lostPerSecond = 0.0
         var gainedPerSecond = 0.0
-        for report in reports {
-            lostPerSecond += (report.hitsLostByHalf ?? 0) / report.rateWindow
-            gainedPerSecond += (report.hitsGainedByDouble ?? 0) / report.rateWindow
+        for report in reported {
+            lostPerSecond += report.hitsLostByHalf / report.rateWindow
+            gainedPerSecond += report.hitsGainedByDouble / report.rateWindow
         }
         let totals = Self.totals(caches)
         return HitRatios(reads: totals.readCount, hits: totals.hits, lost: lostPerSecond, gained: gainedPerSecond)
@@ -42,9 +39,10 @@ extension ClusterStatus {
         return totals
     }
 
-    /// A copy of this status with all secret keys removed from the lists of hot keys. Peers on earlier versions still report secret keys.
+    /// A copy of this status with all secret keys removed from the lists of hot keys. During a deploy that enables `keysAreSecret`, the
+    /// old instances still report the keys.
     var withoutSecretKeys: ClusterStatus {
-        let secretCaches = reported.flatMap(\.caches).filter { $0.keysAreSecret == true }
+        let secretCaches = reported.flatMap(\.caches).filter(\.keysAreSecret)
         let secretNames = Set(secretCaches.map(\.name))
         var status = self
         for index in members.indices {
@@ -53,9 +51,9 @@ extension ClusterStatus {
         return status
     }
 
-    /// A copy of this status in which the hot keys of response caches are URLs, including the keys from peers on earlier versions.
+    /// A copy of this status in which the hot keys of response caches are URLs.
     var withReadablePageKeys: ClusterStatus {
-        let pageCaches = reported.flatMap(\.caches).filter { $0.storesPages == true }
+        let pageCaches = reported.flatMap(\.caches).filter(\.storesPages)
         let names = Set(pageCaches.map(\.name))
         var status = self
         for (memberIndex, member) in members.enumerated() {

@@ -7,7 +7,7 @@ struct FeatureTotals: Sendable {
     }
 
     private var reporters: [Reporter] = []
-    /// The members that sent no report, for example because they run an earlier version.
+    /// The members that sent no report, because they did not respond or had no room for it.
     private(set) var missingMembers: [ClusterStatus.Member] = []
 
     init(_ status: ClusterStatus) {

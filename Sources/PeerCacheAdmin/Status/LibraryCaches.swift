@@ -1,6 +1,4 @@
 /// Identifies the caches in which the library keeps its own state. The pages leave them out of the application's caches and reads.
-///
-/// The name decides, because peers on earlier versions report these caches like any other.
 package enum LibraryCaches {
     package static let claims = "peercache.claims"
     package static let singletons = "peercache.singletons"

@@ -15,22 +15,20 @@ extension PeerStatus {
         var status = self
         let counts: [WritableKeyPath<PeerStatus, Int>] = [
             \.seconds, \.digestSeconds, \.ownedSlots, \.unsettled, \.owed, \.dirty, \.silent, \.storeBytes, \.storeLimit, \.entries,
-            \.nearEntries, \.connections, \.loadersRunning, \.cachesLeftOut,
+            \.nearEntries, \.connections, \.plainConnections, \.loadersRunning, \.cachesLeftOut, \.unconfirmedRemovals,
         ]
         for count in counts {
             status[keyPath: count] = Self.bounded(self[keyPath: count])
         }
-        status.plainConnections = plainConnections.map(Self.bounded)
-        status.unconfirmedRemovals = unconfirmedRemovals.map(Self.bounded)
         status.window = rateWindow
         status.evictions = Self.bounded(evictions)
-        status.hitsLostByHalf = hitsLostByHalf.map(Self.bounded)
-        status.hitsGainedByDouble = hitsGainedByDouble.map(Self.bounded)
+        status.hitsLostByHalf = Self.bounded(hitsLostByHalf)
+        status.hitsGainedByDouble = Self.bounded(hitsGainedByDouble)
         status.redisClients = redisClients?.bounded
         status.features = features?.bounded
 
-        status.conditions = conditions?.prefix(Condition.countMax).map(\.bounded)
-        status.regions = regions.map { Array($0.prefix(Self.regionsMax)) }
+        status.conditions = conditions.prefix(Condition.countMax).map(\.bounded)
+        status.regions = Array(regions.prefix(Self.regionsMax))
         status.readTrend = readTrend.suffix(Self.trendMax).map(Self.bounded)
         status.loadTrend = loadTrend.suffix(Self.trendMax).map(Self.bounded)
         status.hotKeys = Array(hotKeys.prefix(Self.hotKeysMax))
@@ -51,7 +49,7 @@ extension PeerStatus.Cache {
     fileprivate var bounded: PeerStatus.Cache {
         var cache = self
         let counts: [WritableKeyPath<PeerStatus.Cache, UInt64>] = [
-            \.near, \.own, \.peer, \.misses, \.loads, \.loadErrors, \.refused, \.writes,
+            \.near, \.own, \.peer, \.misses, \.loads, \.loadErrors, \.refused, \.writes, \.evictions, \.nilHits,
         ]
         for count in counts {
             cache[keyPath: count] = PeerStatus.bounded(self[keyPath: count])
@@ -60,13 +58,11 @@ extension PeerStatus.Cache {
         cache.loaders = loaders.map(PeerStatus.bounded)
         cache.entries = PeerStatus.bounded(entries)
         cache.bytes = PeerStatus.bounded(bytes)
-        cache.evictions = evictions.map(PeerStatus.bounded)
-        cache.nilHits = nilHits.map(PeerStatus.bounded)
         cache.costs = costs?.bounded
         cache.audit = audit?.bounded
         cache.failure = failure?.bounded
         cache.profile = profile?.bounded
-        cache.missCauses = missCauses?.filter { MissCause(rawValue: $0.key) != nil }.mapValues { PeerStatus.bounded($0) }
+        cache.missCauses = missCauses.filter { MissCause(rawValue: $0.key) != nil }.mapValues { PeerStatus.bounded($0) }
         return cache
     }
 }

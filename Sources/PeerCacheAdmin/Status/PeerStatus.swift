@@ -25,9 +25,9 @@ package struct PeerStatus: Codable, Sendable {
     package var nearEntries: Int
     package var connections: Int
     /// The number of unencrypted connections, including those of observers.
-    package var plainConnections: Int?
+    package var plainConnections: Int
     package var loadersRunning: Int
-    package var regions: [Region]?
+    package var regions: [Region]
     package var residentBytes: Int?
     /// The number of seconds that the statistics below cover. This is one minute unless the peer started more recently.
     package var window: Double
@@ -44,20 +44,21 @@ package struct PeerStatus: Codable, Sendable {
     package var readTrend: [UInt64]
     package var loadTrend: [UInt64]
     /// The hits that would have been misses with half the memory.
-    package var hitsLostByHalf: Double?
+    package var hitsLostByHalf: Double
     /// The misses that would have been hits with double the memory.
-    package var hitsGainedByDouble: Double?
+    package var hitsGainedByDouble: Double
     /// The number of key and tag invalidations that no owner has acknowledged yet.
-    package var unconfirmedRemovals: Int?
+    package var unconfirmedRemovals: Int
     package var settings: Settings?
     /// The Redis port's statistics, or nil if the peer has no Redis port.
     package var redisClients: RedisClients?
-    /// The ``reasons`` that say that another peer refuses to let this one join. This is nil if the peer's version lacks the field.
-    package var joinRejections: [String]?
-    /// The faults that the peer observes. This is nil if the peer's version lacks the field.
-    package var conditions: [Condition]?
+    /// The ``reasons`` that say that another peer refuses to let this one join.
+    package var joinRejections: [String]
+    /// The faults that the peer observes.
+    package var conditions: [Condition]
     /// Whether the peer has given up its keys because other peers found it slow.
-    package var hasSteppedBack: Bool?
+    package var hasSteppedBack: Bool
+    /// This is nil if the status would otherwise not fit in a frame.
     package var features: FeatureReport?
 
     package init(
@@ -79,9 +80,9 @@ package struct PeerStatus: Codable, Sendable {
         entries: Int,
         nearEntries: Int,
         connections: Int,
-        plainConnections: Int? = nil,
+        plainConnections: Int = 0,
         loadersRunning: Int,
-        regions: [Region]? = nil,
+        regions: [Region] = [],
         residentBytes: Int? = nil,
         window: Double,
         processor: Double? = nil,
@@ -92,14 +93,14 @@ package struct PeerStatus: Codable, Sendable {
         hotKeys: [HotKey],
         readTrend: [UInt64],
         loadTrend: [UInt64],
-        hitsLostByHalf: Double? = nil,
-        hitsGainedByDouble: Double? = nil,
-        unconfirmedRemovals: Int? = nil,
+        hitsLostByHalf: Double = 0,
+        hitsGainedByDouble: Double = 0,
+        unconfirmedRemovals: Int = 0,
         settings: Settings? = nil,
         redisClients: RedisClients? = nil,
-        joinRejections: [String]? = nil,
-        conditions: [Condition]? = nil,
-        hasSteppedBack: Bool? = nil,
+        joinRejections: [String] = [],
+        conditions: [Condition] = [],
+        hasSteppedBack: Bool = false,
         features: FeatureReport? = nil
     ) {
         self.id = id
@@ -144,15 +145,6 @@ package struct PeerStatus: Codable, Sendable {
         self.features = features
     }
 
-    /// The reason why another peer refuses to let this one join, if one does.
-    var joinRejection: String? {
-        if let joinRejections {
-            return joinRejections.first
-        }
-        // Older versions report only the text, whose wording can no longer change.
-        return reasons.first { $0.contains(" cannot be joined: ") }
-    }
-
     /// One cache's activity on this peer in the last minute, and its current size.
     package struct Cache: Codable, Sendable {
         package var name: String
@@ -173,23 +165,23 @@ package struct PeerStatus: Codable, Sendable {
         package var loaders: [UInt64]
         package var entries: Int
         package var bytes: Int
-        package var evictions: UInt64?
+        package var evictions: UInt64
         /// Whether evictions lose data. This is assumed for a cache that is not reloadable if its keys are secret.
-        package var isIrreplaceable: Bool?
-        package var keysAreSecret: Bool?
+        package var isIrreplaceable: Bool
+        package var keysAreSecret: Bool
         package var failure: LoadFailure?
         package var costs: Costs?
         /// Whether the peer has a loader for this cache, or has run a caller's loader.
-        package var hasLoader: Bool?
+        package var hasLoader: Bool
         package var audit: Audit?
         /// Whether this is a response cache, whose keys have the format of ``PageKey``.
-        package var storesPages: Bool?
+        package var storesPages = false
         /// The reads that the peer has answered with a cached nil. The peers of their readers count them in `misses`.
-        package var nilHits: UInt64?
+        package var nilHits: UInt64 = 0
         /// This is nil if the peer only hosts the cache.
         package var profile: CacheProfile?
         /// The misses by the raw value of their ``MissCause``. Causes that did not occur are left out.
-        package var missCauses: [String: UInt64]?
+        package var missCauses: [String: UInt64] = [:]
 
         package init(
             name: String,
@@ -207,12 +199,12 @@ package struct PeerStatus: Codable, Sendable {
             loaders: [UInt64],
             entries: Int,
             bytes: Int,
-            evictions: UInt64? = nil,
-            isIrreplaceable: Bool? = nil,
-            keysAreSecret: Bool? = nil,
+            evictions: UInt64 = 0,
+            isIrreplaceable: Bool = false,
+            keysAreSecret: Bool = false,
             failure: LoadFailure? = nil,
             costs: Costs? = nil,
-            hasLoader: Bool? = nil
+            hasLoader: Bool = false
         ) {
             self.name = name
             self.isStrict = isStrict

@@ -88,7 +88,10 @@ import PeerCacheTestTraits
     @Test func rejectedJoinNeedsAnOperator() {
         var status = ClusterFixture.alone.status
         let reason = "no other peer was found, and 10.0.0.1:7600 cannot be joined: it has a different shared secret"
-        status.members[0].updateStatus { $0.reasons = [reason] }
+        status.members[0].updateStatus { report in
+            report.reasons = [reason]
+            report.joinRejections = [reason]
+        }
         let finding = status.findings.first
         #expect(finding?.title == "web-1 cannot join the cluster")
         #expect(finding?.level == .wrong)
@@ -202,8 +205,7 @@ import PeerCacheTestTraits
         #expect(status.findings.first?.detail == "The connection limit was reached on This proxy.")
     }
 
-    /// Peers of earlier versions report all their hot keys, even secret ones.
-    @Test func secretKeysOfEarlierVersionsAreNotShown() throws {
+    @Test func keysThatAnyPeerDeclaresSecretAreNotShown() throws {
         let fixture = ClusterFixture.three
         let key = "c81e728d"
         #expect(AdminPage(fixture.status, now: "").overview.text.contains(key))
@@ -223,16 +225,12 @@ import PeerCacheTestTraits
         #expect(KeyText(Array("a\nb".utf8), isSecret: false).description == #""a\nb""#)
     }
 
-    @Test func peerPageShowsUnencryptedConnections() throws {
+    @Test(arguments: [(0, "<dd>2, encrypted</dd>"), (1, "<dd>2, 1 not encrypted</dd>")])
+    func peerPageShowsUnencryptedConnections(plainCount: Int, expected: String) throws {
         var status = ClusterFixture.three.status
-        func connections(_ plain: Int?) throws -> Bool {
-            status.members[0].updateStatus { $0.plainConnections = plain }
-            let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).main.text
-            return text.contains("<dd>2\(plain.map { $0 == 0 ? ", encrypted" : ", \($0) not encrypted" } ?? "")</dd>")
-        }
-        for plain in [nil, 0, 1] as [Int?] {
-            #expect(try connections(plain))
-        }
+        status.members[0].updateStatus { $0.plainConnections = plainCount }
+        let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).main.text
+        #expect(text.contains(expected))
     }
 
     @Test func namesAreEscaped() throws {

@@ -49,7 +49,7 @@ import Testing
         #expect(!page.contains(longName))
     }
 
-    @Test func holderIsUnknownIfAMemberRunsAnEarlierVersion() throws {
+    @Test func holderIsUnknownIfAMemberSendsNoReport() throws {
         var status = try status(names: ["job"], value: 0)
         #expect(AdminPage(status, now: "").overview.text.contains(">no member<"))
 
@@ -62,7 +62,7 @@ import Testing
         #expect(AdminPage(status, now: "").overview.text.contains(">this observer<"))
     }
 
-    @Test func libraryCachesOfEarlierVersionsAreNotListedButKeepTheirPagesAndFindings() {
+    @Test func libraryCachesAreNotListedButKeepTheirPagesAndFindings() {
         var status = ClusterFixture.alone.status
         status.members[0].updateStatus { report in
             report.caches[0].name = "peercache.mine"

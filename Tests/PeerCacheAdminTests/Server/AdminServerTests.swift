@@ -313,7 +313,7 @@ import PeerCacheTestTraits
     @Test func countsThatThePageAddsUpAreBounded() throws {
         var status = try #require(ClusterFixture.three.status.reported.first)
         status.unconfirmedRemovals = .max
-        let count = try #require(status.bounded.unconfirmedRemovals)
+        let count = status.bounded.unconfirmedRemovals
         #expect(!count.multipliedReportingOverflow(by: 1_000).overflow)
     }
 

@@ -27,12 +27,6 @@ import Testing
         #expect(status.findings.map(\.detail) == ["10.0.0.11:7600: slow. Reported by This observer, web-1."])
     }
 
-    @Test func statusWithoutConditionsIsDecoded() throws {
-        let json = try JSONEncoder().encode(ClusterFixture.three.status.reported[0])
-        #expect(!String(decoding: json, as: UTF8.self).contains("conditions"))
-        #expect(try JSONDecoder().decode(PeerStatus.self, from: json).conditions == nil)
-    }
-
     @Test func unknownKindIsIgnoredAndBounded() throws {
         let text = String(repeating: "x", count: 1_000)
         let json = #"{"kind": "future", "addresses": \#(Array(repeating: text, count: 50)), "reason": "\#(text)"}"#
@@ -40,7 +34,7 @@ import Testing
         let status = status(reporting: Array(repeating: condition, count: 50))
         #expect(status.findings.map(\.level) == [.good])
 
-        let bounded = try #require(status.reported[0].bounded.conditions)
+        let bounded = status.reported[0].bounded.conditions
         #expect(bounded.count == Condition.countMax)
         #expect(bounded[0].addresses.count == Condition.addressesMax)
         #expect(bounded[0].reason.count == Condition.textBytesMax)

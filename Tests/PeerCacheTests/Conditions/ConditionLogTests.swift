@@ -70,7 +70,7 @@ import Testing
             try await ClusterClock.sleep(for: .seconds(5))
             #expect(gauge("takeover_waiting", of: peer) == 1)
             let conditions = peer.metrics.recent.status(peer.statistics).conditions
-            #expect(conditions?.first { $0.kind == .waitingTakeover }?.addresses == [address])
+            #expect(conditions.first { $0.kind == .waitingTakeover }?.addresses == [address])
             #expect(!hasLogged("notice Takeover is no longer waiting", about: address))
 
             takeover.release()
@@ -94,7 +94,7 @@ import Testing
             try await eventually("the lapse is logged", seconds: 60) { hasLogged("warning Ownership lease has lapsed", about: voter) }
             #expect(gauge("lease_lapsed", of: isolated) == 1)
             let status = isolated.metrics.recent.status(isolated.statistics)
-            #expect(status.conditions?.contains { $0.kind == .lapsedLease } == true)
+            #expect(status.conditions.contains { $0.kind == .lapsedLease })
 
             for member in cluster.members {
                 member.resume()
