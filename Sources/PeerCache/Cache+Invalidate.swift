@@ -22,20 +22,14 @@ extension Cache {
         try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(bytes) }
     }
 
-    /// Invalidates several keys concurrently. See ``invalidate(_:)-(Key)``.
+    /// Invalidates several keys concurrently. An argument that is itself a key is treated as one key. See ``invalidate(_:)-(Key)``.
     ///
     /// In a healthy cluster, this waits for all keys, however many there are. After a key has had to be retried, it waits for at most one
     /// more request timeout, and leaves the remaining keys to the background.
-    public func invalidate(_ keys: [Key]) async {
-        let keys = keys.map(\.keyBytes)
-        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(keys) }
-    }
-
-    /// Invalidates any sequence of keys, such as a set or a range. An argument that is itself a key is treated as one key.
     @_disfavoredOverload
     public func invalidate(_ keys: some Sequence<Key>) async {
-        let array: [Key] = Array(keys)
-        await invalidate(array)
+        let keys = keys.map(\.keyBytes)
+        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(keys) }
     }
 
     /// Empties the cache on all peers, like ``removeAll()``, but never throws. Call it after a bulk change in the data source.

@@ -13,8 +13,13 @@ extension CachePeerConfiguration {
     ///
     /// ``CacheProcess`` calls this method for you. Call it yourself only if you create a ``CachePeer`` directly.
     ///
-    /// If no variable gives an address, a secret or a certificate, the instances on this machine find each other, as they do with
-    /// ``development(cluster:)``. In a release build, the peer then warns at startup that it cannot reach other machines.
+    /// If no variable gives an address, a secret or a certificate, up to eight instances on this machine find each other. Each listens on
+    /// 127.0.0.1, on the first free one of eight ports between 17600 and 17999. In a release build, the peer then warns at startup that it
+    /// cannot reach other machines.
+    ///
+    /// Those instances join each other only if the same user runs them from the same checkout. Outside a checkout, a debug build joins
+    /// that user's instances in its own directory, and a release build joins that user's other release builds. Peers in a test runner join
+    /// only those of the same process. These restrictions do not apply if you set ``discovery`` or change the host of ``bind``.
     ///
     /// In production, set `PEERCACHE_SECRET` and either `PEERCACHE_DNS` or `PEERCACHE_PEERS`. The peer then listens on all interfaces, on
     /// the port that those addresses share, or else on port 7600. `PEERCACHE_BIND` overrides this.

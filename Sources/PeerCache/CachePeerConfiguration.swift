@@ -63,10 +63,6 @@ public struct CachePeerConfiguration: Sendable {
     /// How peers authenticate: `.sharedSecret`, `.mutualTLS` or `.insecure`. Required unless `bind` is a loopback address.
     public var security: Security?
 
-    /// Has no effect, because peers with a shared secret always encrypt their traffic.
-    @available(*, deprecated, message: "Peers with a shared secret always encrypt their traffic.")
-    public var allowsPlainFrames = true
-
     /// The secret for hashing keys. Together with a cache's name, it determines which peer owns each key. It must be at least 16 bytes long
     /// and the same on all peers. If nil, the UTF-8 of the shared secret is used.
     ///
@@ -288,8 +284,6 @@ public struct CachePeerConfiguration: Sendable {
         /// Evicts the least recently used entry, regardless of how often it was used. The order of use is approximate. It is accurate to
         /// about one sixteenth of the stored entries.
         public static let lru = EvictionPolicy(kind: .lru)
-        /// An alias for ``tinyLFU``, which incorporates the queues of S3-FIFO.
-        public static let s3fifo = tinyLFU
     }
 
     /// Where a peer gets the addresses of other peers. It asks at startup and repeats often until it finds a peer, then once a minute.

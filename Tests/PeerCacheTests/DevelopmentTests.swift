@@ -8,7 +8,7 @@ import PeerCacheTestTraits
     /// Only the cluster name is set. It is random so that other development clusters on this machine do not join.
     @Test func instancesOnOneMachineFindEachOther() async throws {
         let cluster = "development test \(UInt64.random(in: .min ... .max))"
-        let peers = try (0..<3).map { _ in try CachePeer(configuration: .development(cluster: cluster)) }
+        let peers = try (0..<3).map { _ in try CachePeer(configuration: .fromEnvironment(cluster: cluster, environment: [:])) }
         let loads = Lock(0)
         let caches = peers.map { peer in
             peer.cache("numbers", key: Int.self, value: Int.self) { key in

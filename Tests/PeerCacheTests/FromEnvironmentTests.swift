@@ -62,7 +62,7 @@ import Testing
         #expect(found.cluster == "staging")
         #expect(found.memory == .megabytes(128))
         #expect(found.admin == .init(port: 8180))
-        #expect(found.bind == CachePeerConfiguration.development(cluster: "staging").bind)
+        #expect(try found.bind == CachePeerConfiguration.fromEnvironment(cluster: "staging", environment: [:]).bind)
         #expect(found.security == nil)
         #expect(try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:]).cluster == "shop")
     }

@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test func developmentModeShowsErrorDetails() throws {
-        var configuration = CachePeerConfiguration.development(cluster: "feed")
+        var configuration = try CachePeerConfiguration.fromEnvironment(cluster: "feed", environment: [:])
         configuration.memory = .megabytes(16)
         #expect(try CachePeer(configuration: configuration).describeError(DiscreetError()) == "private reason")
     }

@@ -93,15 +93,15 @@ import Testing
         #expect(warnings[0].contains("start one"))
     }
 
-    @Test func explicitDiscoveryEndsTheDevelopmentScope() {
-        var configuration = CachePeerConfiguration.development(cluster: "shop")
+    @Test func explicitDiscoveryEndsTheDevelopmentScope() throws {
+        var configuration = try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:])
         #expect(configuration.developmentScope?.directory?.isEmpty == false)
         configuration.discovery = .peers(["127.0.0.1:7600"])
         #expect(configuration.developmentScope == nil)
     }
 
-    @Test func bindingAnotherInterfaceEndsTheDevelopmentScope() {
-        var configuration = CachePeerConfiguration.development(cluster: "shop")
+    @Test func bindingAnotherInterfaceEndsTheDevelopmentScope() throws {
+        var configuration = try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:])
         configuration.bind.host = "::"
         #expect(configuration.developmentScope == nil)
     }
