@@ -22,11 +22,9 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         /// The number of reads served by this process's near cache.
         public var nearHits: UInt64
         /// The number of near-cache hits that were compared with the owner's value (``CacheOptions/nearSampling``).
-        public var nearSamples: UInt64
+        package var nearSamples: UInt64
         /// The number of sampled near-cache hits for which the owner already had a newer value or a removal.
-        public var nearStale: UInt64
-        /// The estimated number of stale near-cache hits per million, or nil if there are no samples.
-        public var nearStalePPM: Double? { nearSamples == 0 ? nil : Double(nearStale) * 1_000_000 / Double(nearSamples) }
+        package var nearStale: UInt64
         /// The number of reads served by this peer's store.
         public var ownHits: UInt64
         /// The number of reads served by another peer, even if that peer had to run the loader. To find out how often a read runs a loader,
@@ -41,23 +39,23 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         /// The number of callers that waited for a load that another caller had started.
         public var coalescedWaits: UInt64
         /// The number of loads that ran locally because the key's owner was sick or not serving. Their results were not stored.
-        public var fallbackLoads: UInt64
+        package var fallbackLoads: UInt64
         /// The number of reads that threw `.overloaded` because `limits.loadsMax` was reached or 65,536 callers were waiting for one load.
-        public var loadsRefused: UInt64
+        package var loadsRefused: UInt64
         /// The number of running loads whose callers are still waiting.
-        public var loadsRunning: Int
+        package var loadsRunning: Int
         /// The number of reads that this peer served for other peers.
-        public var served: UInt64
+        package var served: UInt64
         /// The number of `set` calls.
-        public var sets: UInt64
+        package var sets: UInt64
         /// The number of `remove` calls.
-        public var removes: UInt64
+        package var removes: UInt64
         /// The number of this cache's entries in this peer's store.
         public var entries: Int
         /// The size of this cache's entries in bytes, including overhead.
         public var bytes: Int
         /// The number of values that this peer's audits compared with the data source, or nil if ``CacheOptions/audit`` is off.
-        public var audits: UInt64?
+        package var audits: UInt64?
         /// The number of audited values that were stale, or nil if ``CacheOptions/audit`` is off.
         public var staleValues: UInt64?
     }
@@ -96,23 +94,23 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     /// The number of entries that were evicted to free memory.
     public var evictions: UInt64
     /// The number of entries that were dropped because they had expired.
-    public var expiries: UInt64
+    package var expiries: UInt64
     /// The number of near-cache entries.
     public var nearEntries: Int
     /// The number of near-cache invalidations that this peer has sent to other processes.
-    public var invalidationsSent: UInt64
+    package var invalidationsSent: UInt64
     /// The number of near-cache invalidations that this peer has received.
-    public var invalidationsReceived: UInt64
+    package var invalidationsReceived: UInt64
     /// How often this peer detected a lost invalidation. Each time, it stopped using the near-cache entries that came from the sender.
-    public var invalidationGaps: UInt64
+    package var invalidationGaps: UInt64
     /// How often this peer ran out of room to track which processes cache a key. Each time, it invalidated one key in their near caches.
-    public var sharersDisplaced: UInt64
+    package var sharersDisplaced: UInt64
     /// The number of this process's writes that a remote owner has acknowledged but not yet replicated.
-    public var journalEntries: Int
+    package var journalEntries: Int
     /// The number of writes that could be lost if their owner crashes, which would let an older value reappear. This process normally
     /// tracks each write until it is replicated. If the owner crashes first, this process reports the write to the new owner. A write is
     /// counted here if there was no room to track it, or if the report failed.
-    public var journalOverflows: UInt64
+    package var journalOverflows: UInt64
     /// The number of slots that this peer is taking over and has not finished fetching.
     public var slotsUnsettled: Int
     /// The number of slots that have moved to another owner. This peer keeps their data until the new owner has fetched it.
@@ -121,17 +119,17 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     /// it counts the slots in its own ``slotsUnsettled``.
     public var slotsDirty: Int
     /// The number of slots for which this peer does not vote in strict caches yet.
-    public var slotsSilent: Int
+    package var slotsSilent: Int
     /// The number of running loaders in all caches, including those whose callers have given up. It never exceeds `limits.loadsMax`.
-    public var loadersRunning: Int
-    /// The other regions, sorted by name, or nil if the snapshot was encoded by a version of PeerCache without regions.
+    package var loadersRunning: Int
+    /// The other regions, sorted by name. It is empty, not nil, if there are none.
     public var regions: [Region]?
     /// The number of requests sent to other peers.
-    public var peerRequests: UInt64
+    package var peerRequests: UInt64
     /// The number of requests to other peers that received no response.
-    public var peerErrors: UInt64
-    /// The number of invalidations that this peer is retrying, or nil if an older version of PeerCache encoded the snapshot.
-    public var invalidationsWaiting: Int?
+    package var peerErrors: UInt64
+    /// The number of invalidations that this peer is retrying.
+    public var invalidationsWaiting: Int
 }
 
 extension PeerSnapshot.Region {

@@ -1,11 +1,10 @@
 // Deterministic time and randomness for tests. `ManualClock` advances only on request, and `SeededRandom` produces the same numbers for the
 // same seed. The module does not depend on the cache itself, so the tests of lower-level modules can use it. `PeerCacheTesting` re-exports
-// it for applications.
+// `ManualClock` for applications.
 
 package import PeerCacheCore
 
-/// A clock that advances only when a test tells it to. It has a monotonic time and a wall-clock time, and the wall clock can be set
-/// separately to simulate clock steps or skew.
+/// A clock that advances only when a test tells it to. It has a monotonic time and a wall-clock time.
 public final class ManualClock: Sendable {
     private struct Watcher {
         let number: Int
@@ -21,16 +20,13 @@ public final class ManualClock: Sendable {
 
     private let state: Lock<State>
 
-    /// Creates a clock whose wall-clock time starts at `wallMilliseconds`, in milliseconds since 1970.
-    public init(wallMilliseconds: UInt64 = 1_700_000_000_000) {
-        state = Lock(State(wall: WallTime(milliseconds: wallMilliseconds)))
+    /// Creates a clock whose wall-clock time starts at a fixed date.
+    public init() {
+        state = Lock(State(wall: WallTime(milliseconds: 1_700_000_000_000)))
     }
 
     /// The monotonic time, in nanoseconds since the clock was created.
     public var nanoseconds: Int64 { elapsed.nanoseconds }
-
-    /// The wall-clock time, in milliseconds since 1970.
-    public var wallMilliseconds: UInt64 { wallNow.milliseconds }
 
     /// The time by which the clock has been advanced.
     package var elapsed: TimeSpan { state.withLock { $0.elapsed } }
@@ -70,11 +66,6 @@ public final class ManualClock: Sendable {
             state.withLock { $0.watchers.removeAll { finished.contains($0.number) } }
         }
         return true
-    }
-
-    /// Moves only the wall clock, either forwards or backwards.
-    public func setWallClock(milliseconds: UInt64) {
-        state.withLock { $0.wall = WallTime(milliseconds: milliseconds) }
     }
 
     /// Calls `watcher` after every advance of the clock, until it returns false.

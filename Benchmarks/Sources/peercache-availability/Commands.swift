@@ -69,7 +69,7 @@ struct Commands: Sendable {
         case "admin":
             return peer.adminAddress ?? "none"
         case "queued":
-            return "\(peer.snapshot().invalidationsWaiting ?? 0)"
+            return "\(peer.snapshot().invalidationsWaiting)"
         case "status":
             return Self.status(of: peer)
         default:

@@ -65,28 +65,28 @@ public struct ChangeFeed: Service, Sendable {
         }
     }
 
-    /// The state and counters of the feed on this instance. The metrics have the same values.
+    /// The state of the feed on this instance. The metrics report its lag and its counters.
     public struct Status: Sendable {
         /// The name of the feed.
         public var name: String
         /// Whether this instance holds the feed's lease. If not, ``lag`` and ``rejectedRows`` are zero once its last poll has ended.
-        public var isHolder = false
+        package var isHolder = false
         /// The time since the feed last reached the end of the table with every valid row acknowledged.
-        public var lag = Duration.zero
+        package var lag = Duration.zero
         /// The rows that remain in the table because they are malformed or name an unknown cache.
-        public var rejectedRows = 0
+        package var rejectedRows = 0
         /// What the last check found wrong with the feed's ``Triggers`` or its database, with remedies.
         public var triggerProblems: [String] = []
         /// Whether the holder reads another database than this instance. ``triggerProblems`` names both databases.
-        public var hasDatabaseMismatch = false
+        package var hasDatabaseMismatch = false
         /// The total of rows with which a trigger cleared a cache, because it could not read its column.
-        public var triggerErrors = 0
+        package var triggerErrors = 0
         /// The total of rows that were invalidated and acknowledged.
-        public var acknowledgedRows = 0
+        package var acknowledgedRows = 0
         /// The total of attempts to invalidate a row that were not confirmed.
-        public var unconfirmedRows = 0
+        package var unconfirmedRows = 0
         /// The total of queries that threw, timed out or returned wrong rows.
-        public var databaseFailures = 0
+        package var databaseFailures = 0
     }
 
     let peer: CachePeer

@@ -7,7 +7,7 @@ internal import PeerCacheEngine
 /// no history. Create a channel with `CachePeer.channel`. The handle is cheap to copy and safe to use from any task.
 public struct MessageChannel<Message: Sendable>: Sendable {
     /// The maximum size of an encoded message, which is 128 KiB.
-    public static var messageBytesMax: Int { 128 * 1024 }
+    static var messageBytesMax: Int { 128 * 1024 }
 
     fileprivate let peer: CachePeer
     fileprivate let hub: ChannelHub

@@ -596,7 +596,7 @@ import PeerCacheTestTraits
             }
             await shops[0].products.invalidate(Array(Self.keys))
             #expect(ClusterClock.monotonicNow - startedAt < .milliseconds(2_600), "the call has one deadline")
-            #expect(cluster.peers[0].snapshot().invalidationsWaiting ?? 0 > 0)
+            #expect(cluster.peers[0].snapshot().invalidationsWaiting > 0)
             try await cluster.resume(paused)
             try await eventually("the removals are confirmed") { cluster.peers[0].snapshot().invalidationsWaiting == 0 }
             for key in Self.keys {

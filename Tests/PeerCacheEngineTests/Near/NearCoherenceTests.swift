@@ -376,8 +376,6 @@ private final class Number: Sendable {
             try await eventually("a value replaced after the hit is not stale") {
                 try await isStale(ClockReading(at: ClusterClock.wallNow + .seconds(5))) == false
             }
-            let statistics = try #require(peer.snapshot().caches["near"])
-            #expect(statistics.nearStalePPM == Double(statistics.nearStale) * 1_000_000 / Double(statistics.nearSamples))
         }
     }
 

@@ -164,7 +164,7 @@ final class Deployment: Sendable {
     private func hasDeliveredInvalidations(_ instance: Instance) -> Bool {
         guard let snapshot = instance.peer?.snapshot() else { return false }
         let regions = snapshot.regions ?? []
-        return snapshot.invalidationsWaiting ?? 0 == 0 && regions.allSatisfy(\.isReached)
+        return snapshot.invalidationsWaiting == 0 && regions.allSatisfy(\.isReached)
     }
 
     func wait(until expectation: String, _ condition: () -> Bool) async throws {
