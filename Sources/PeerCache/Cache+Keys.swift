@@ -22,9 +22,8 @@ extension Cache {
     ///
     /// - Parameter cursor: 0 to start a scan, or the `next` value of an earlier page, which may come from any peer.
     /// - Returns: The keys in no particular order, and the next cursor, which is nil after the last page.
-    /// - Throws: `.peerUnreachable` if a member does not respond within the request timeout, and `.incompatibleCache` if a member runs a
-    ///   PeerCache version that cannot list keys. Also `.quorumUnavailable`, `.overloaded`, `.notRunning`, `.shuttingDown` and
-    ///   `CancellationError`.
+    /// - Throws: `.peerUnreachable` if a member does not respond within the request timeout. Also `.quorumUnavailable`, `.overloaded`,
+    ///   `.notRunning`, `.shuttingDown` and `CancellationError`.
     public func keys(from cursor: Int = 0) async throws -> (keys: [Key], next: Int?) {
         do {
             let deadline = try await untyped.preconditions.prepare()

@@ -14,8 +14,7 @@ extension Cache {
     ///   - value: The value to store.
     ///   - ttl: A time to live that overrides the cache's.
     ///   - tags: Up to 192 names of any length. Each takes about eight bytes.
-    /// - Throws: The errors of ``set(_:_:ttl:)``. Throws `.invalidConfiguration` if there are more than 192 tags. Throws
-    ///   `.incompatibleCache` if there are more than seven tags and a member runs a PeerCache version that cannot store that many.
+    /// - Throws: The errors of ``set(_:_:ttl:)``. Throws `.invalidConfiguration` if there are more than 192 tags.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let start = ClusterClock.monotonicNow
         defer { untyped.operationDurations.record(.set, since: start) }

@@ -25,8 +25,7 @@ extension Cache {
     /// - Returns: The result of `change`.
     /// - Throws: The errors of ``set(_:_:ttl:)``. After `.indeterminate`, the update has been applied at most once, because it is not
     ///   retried. Throws `.invalidConfiguration` if the cache is strict, or if the update removes a key from a cache with source versions.
-    ///   Throws `.overloaded` if conflicts persist for the whole request timeout. Throws `.incompatibleCache` if the owner runs a PeerCache
-    ///   version without `update`.
+    ///   Throws `.overloaded` if conflicts persist for the whole request timeout.
     public func update<Result>(_ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result) async throws -> Result {
         let hashedKey = untyped.descriptor.key(key.keyBytes)
         let deadline = untyped.cluster.makeDeadline().time

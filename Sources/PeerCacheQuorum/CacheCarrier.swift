@@ -20,7 +20,7 @@ package final class CacheCarrier: Plugin {
         }
     }
 
-    /// A declaration is sent as a quorum read under this placement, on which no peer votes. Older versions therefore ignore it.
+    /// A declaration is sent as a quorum read under this placement, on which no peer votes.
     private static let declarationPlacement: UInt64 = 0
     /// A peer cannot register more caches than this.
     private static let declarationsMax = 4_096

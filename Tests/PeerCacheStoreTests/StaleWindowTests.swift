@@ -40,8 +40,6 @@ import Testing
         #expect(fixture.storedInfo(key)?.expiry == nil)
     }
 
-    /// Peers of earlier versions do not keep a value after its TTL. A transfer to such a peer must therefore treat a stale value as
-    /// dropped.
     @Test func transferIncludesStaleValuesOnlyOnRequest() throws {
         let source = try fixture()
         let key = source.key("a")

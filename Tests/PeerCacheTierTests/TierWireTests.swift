@@ -5,7 +5,7 @@ import Testing
 
 @testable import PeerCacheTransport
 
-/// Peers of 0.5.0 know no tier errors, so those errors must use statuses on which such peers throw or retry.
+/// Tier errors have no statuses of their own, so a caller must tell them from other responses with the same status.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TierWireTests {
     private static let writeKinds: [RequestKind] = [.set, .remove, .compareAndSet]
 
@@ -25,7 +25,7 @@ import Testing
         }
     }
 
-    @Test func timeoutOfAnOlderOwnerIsNotAnAppliedWrite() {
+    @Test func timeoutWithoutAStampIsNotAnAppliedWrite() {
         for kind in Self.writeKinds {
             let received = Response(WireResponse(id: 1, status: .timedOut), assembledValue: nil, to: kind)
             guard case .timedOut = received else {

@@ -42,7 +42,6 @@ extension EverywhereValue {
             return .incompatible
         }
 
-        // Older PeerCache versions send no schema fingerprint. `adopt` then assumes that the value may lack some properties.
         let old = state.withLock { adopt(content, stamp, schema: schema, &$0) }
         retire(old)
         if schema != content.schema, problemLog.admits(.differentSchema) {

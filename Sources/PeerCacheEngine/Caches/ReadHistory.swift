@@ -42,7 +42,7 @@ package struct ReadHistory: Sendable {
         return word
     }
 
-    /// Records a miss if an owner has responded without a value. Peers of earlier versions do not say why.
+    /// Records a miss if an owner has responded without a value.
     package func record(_ hash: UInt64, ifMissed response: Response) {
         switch response {
         case .value, .unanswered:

@@ -186,7 +186,7 @@ package final class PrimaryBackupCache: Consistency {
         return RequestTimeout((remaining + RequestTimeout.minimum).duration)
     }
 
-    /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
+    /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load.
     package func readCached(_ key: HashedKey) async throws -> FoundValue? {
         let intent = ReadIntent(loadedBy: .nobody)
         var refusal: Refusal?

@@ -102,7 +102,7 @@ extension Invalidator {
             return true
         default:
             guard let status = response.status else { return false }
-            // An older replica that has other types has no readable value to remove, and one that has retired the cache has none at all.
+            // A replica that has other types has no readable value to remove, and one that has retired the cache has none at all.
             let isRetired = status == .noLoader && cache.types.isHosted
             return isRetired || status == .incompatible || WriteConfirmations.Response(status, needsEntry: false) != .missed
         }

@@ -1,8 +1,7 @@
 /// A load's result that was made from the key's old value, and not from the data source.
 ///
 /// Under the lease's stamp, it would escape a tag removal or a `removeAll()` that was stamped before the lease but reaches the owner after
-/// it. The owner therefore stores it with the old value's clock. The lease holder asks for that with a reserved tag. Owners of 0.5.0
-/// ignore the tag.
+/// it. The owner therefore stores it with the old value's clock. The lease holder asks for that with a reserved tag.
 package struct Amendment {
     package let content: Content
     package let stamp: Stamp

@@ -1,6 +1,6 @@
 extension Cluster {
     private static let probeInterval = TimeSpan.seconds(1)
-    /// The body of a renewal whose sender has noticed no trouble. Older versions neither send nor read a body.
+    /// The body of a renewal whose sender has noticed no trouble.
     private static let routineRenewalBody: [UInt8] = [1]
 
     static func renewalMessage(at pace: RenewalSchedule.Pace) -> Message {

@@ -1,7 +1,7 @@
 /// Removes a version or a replaced cache once no process uses it (`protocol.md, "Versions"`).
 ///
 /// A peer stops invalidating a cache that it has forgotten, so no member may have any of its values by then. The peer that notices the
-/// unused cache therefore takes all members through each ``RetirementStep``. An older peer rejects the first step.
+/// unused cache therefore takes all members through each ``RetirementStep``.
 package final class CacheRetirement: Plugin {
     private struct State {
         var isRunning = false
@@ -15,7 +15,7 @@ package final class CacheRetirement: Plugin {
         }
     }
 
-    /// The pause after a failed attempt doubles, because an older member, or a user that this peer is not connected to, may stay for days.
+    /// The pause after a failed attempt doubles, because a user that this peer is not connected to may stay for days.
     private static let retryDelayMin = TimeSpan.seconds(1)
     private static let retryDelayMax = TimeSpan.seconds(60)
 

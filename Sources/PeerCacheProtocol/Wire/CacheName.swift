@@ -1,7 +1,7 @@
 /// Builds and takes apart the names of cache versions (`protocol.md, "Versions"`).
 ///
 /// Each version is an ordinary cache, whose name is the application's name for the cache, the *base name*, followed by a suffix. Peers
-/// therefore recognize versions of one cache by their names alone, even if an older peer has relayed those.
+/// therefore recognize versions of one cache by their names alone.
 package enum CacheName {
     private static let separator = "#version:"
     private static let digitCount = 16

@@ -30,13 +30,11 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let fetch = takeover
     /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
     package static let wantsValue = RequestFlags(rawValue: 1 << 4)
-    /// In a `clear` request, asks the receiver to confirm that its tier has an earlier clear. A peer of 0.5.0 only repeats that clear. It
-    /// shares the bit of ``wantsValue``.
+    /// In a `clear` request, asks the receiver to confirm that its tier has an earlier clear. It shares the bit of ``wantsValue``.
     package static let confirmsTier = wantsValue
     /// In a `get` request, means that the sender is taking the key's slot over from the receiver, and wants only a stored value.
     package static let fromSuccessor = RequestFlags(rawValue: 1 << 5)
-    /// In a `get` or `getMany` request, means that the caller wants to run its own loader. It accompanies ``callerLoadsIfOwnerCannot``,
-    /// which is all that an owner of 0.5.0 sees.
+    /// In a `get` or `getMany` request, means that the caller wants to run its own loader. It accompanies ``callerLoadsIfOwnerCannot``.
     package static let callerLoadsFirst = RequestFlags(rawValue: 1 << 6)
     /// In an `endLease` request that abandons the load, asks to keep the lease if other readers are waiting.
     package static let unlessAwaited = RequestFlags(rawValue: 1 << 7)
@@ -62,7 +60,7 @@ package struct RequestFlags: OptionSet, Sendable {
     /// In a `readForUpdate` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a
     /// `compareAndSet` request, means that the caller releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
-    // Do not reuse bit 26, which version 0.4.0 sets.
+    // Bit 26 is retired.
     /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
     package static let callerLoadsIfOwnerCannot = RequestFlags(rawValue: 1 << 27)
     /// In a `compareAndSet` request, means that the new value keeps the tags of the old one.
@@ -70,7 +68,7 @@ package struct RequestFlags: OptionSet, Sendable {
     /// In a `clear` request, means that the sender is in another region. The sender notifies all other regions itself.
     package static let fromRegion = RequestFlags(rawValue: 1 << 29)
     /// In a `readForUpdate` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting
-    /// for the key's update lock. An owner running an older version may grant the lock anyway.
+    /// for the key's update lock.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [

@@ -18,7 +18,7 @@ package enum ResponseStatus: UInt32, Sendable {
     case incompatible = 7
     /// The receiver does not know this kind of request.
     case unsupported = 8
-    // Do not reuse 9 and 11, which older versions send.
+    // The numbers 9 and 11 are retired.
     /// The value exceeds the receiver's size limit.
     case valueTooLarge = 10
     /// The `replicate` request had no effect, because the receiver already has a newer entry.

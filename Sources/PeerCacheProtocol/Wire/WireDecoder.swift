@@ -91,7 +91,7 @@ package final class WireDecoder {
         settings.slots = message.slots
         settings.bucketsPerSlot = message.buckets_per_slot
         var hello = WireHello(record: try Member(member.pointee).record, settings: settings)
-        // The field holds the weight plus one. Zero, which only older versions send, counts as no weight.
+        // The field holds the weight plus one.
         hello.clockWeight = max(0, Int(message.clock_weight) - 1)
         hello.developmentScope = message.development_scope == 0 ? nil : message.development_scope
         hello.isTunnelled = message.tunnelled != 0

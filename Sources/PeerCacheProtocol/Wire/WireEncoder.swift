@@ -117,7 +117,7 @@ package enum WireEncoder {
         message.placement_rule = hello.settings.placementRule
         message.slots = hello.settings.slots
         message.buckets_per_slot = hello.settings.bucketsPerSlot
-        // The field holds the weight plus one. Older versions reserve zero for a peer that follows its wall clock.
+        // The field holds the weight plus one.
         message.clock_weight = UInt32(clamping: hello.clockWeight + 1)
         message.development_scope = hello.developmentScope ?? 0
         message.tunnelled = hello.isTunnelled ? 1 : 0

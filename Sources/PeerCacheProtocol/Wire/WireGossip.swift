@@ -5,7 +5,7 @@ package import PeerCacheMembership
 
 // Encodes and decodes gossip. All kinds share one protobuf message, and `peer.proto` says which fields each kind uses.
 
-/// The values of `Gossip.kind`. They can be added but never changed. Do not reuse 1, which older versions send.
+/// The values of `Gossip.kind`. They can be added but never changed. The value 1 is retired.
 private enum GossipKind: UInt32 {
     case sync = 2
     case ping = 3

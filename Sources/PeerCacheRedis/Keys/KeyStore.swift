@@ -36,7 +36,7 @@ protocol KeyStore: Sendable {
     func refuseIfStrict() throws
     /// Locks and reads the keys, which must be distinct. Call this inside `LockedKeys.retrying`.
     /// - Parameter valueBytesMax: The limit on the values' total size. Pass nil to read only metadata. A strict cache then reads nothing.
-    /// - Returns: The locks, or nil if an owner runs a version that does not support key locks.
+    /// - Returns: The locks, or nil if an owner has registered the cache as strict and this peer has not.
     func lock(
         _ keys: [[UInt8]],
         _ mode: LockedKeys.Mode,

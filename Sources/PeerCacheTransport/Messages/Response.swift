@@ -26,7 +26,7 @@ package enum Response: Sendable {
     case versionedValue(VersionedValue)
     /// - Parameter hasLaggingReader: Whether a sick peer may still use the old value in its near cache.
     case written(Stamp, nearNumber: UInt64 = 0, hasLaggingReader: Bool = false)
-    /// The owner has applied the write, but the tier has not confirmed it. This is sent as `timedOut` with a stamp, so older callers throw.
+    /// The owner has applied the write, but the tier has not confirmed it. This is sent as `timedOut` with a stamp.
     case writtenWithoutTier(Stamp)
     /// The write was ignored because the stored entry has a higher source version.
     case superseded(Stamp)
@@ -49,7 +49,7 @@ package enum Response: Sendable {
     case everywhere(ByteBuffer, Stamp, schema: UInt64)
 
     /// The receiver does not serve the key, or its placement differs from the sender's.
-    /// - Parameter reason: `nil` if the receiver gives none, as older peers do, or one that this version does not know.
+    /// - Parameter reason: `nil` if the receiver gives none, or one that this version does not know.
     case notOwner(placement: UInt64, reason: RefusalReason? = nil)
     case loadFailed(String = "")
     case timedOut(String = "")
@@ -107,6 +107,6 @@ package enum Inspection: Sendable {
     case absent(Stamp, ttl: TimeToLive?, tags: ValueTags)
     /// - Parameters:
     ///   - removal: The stamp of the key's tombstone, or zero if it has none.
-    ///   - cause: Why the store dropped the value. Its name is sent as the response's message, which older peers leave empty.
+    ///   - cause: Why the store dropped the value. Its name is sent as the response's message.
     case missing(WireMiss?, removedAgo: TimeSpan?, removal: Stamp, cause: RemovalCause?)
 }

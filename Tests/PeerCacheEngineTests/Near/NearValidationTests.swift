@@ -161,7 +161,7 @@ import Testing
         }
     }
 
-    /// An older version confirms the request without verdicts. The other owner never serves the slot.
+    /// An owner without a near cache confirms the request without verdicts. The other owner never serves the slot.
     @Test(arguments: [[], [NearValidation.Verdict.notServed]])
     func entryThatTheOwnerDoesNotJudgeIsDropped(verdicts: [NearValidation.Verdict]) async throws {
         try await withCluster(of: 1) { peers in
@@ -202,7 +202,7 @@ import Testing
                 peers[0].engine.coherence.near.markPossiblyStale(Slot.all)
                 try await waitForValidation()
                 #expect(peers[0].snapshot().nearEntries == 0)
-                #expect(owner.count(of: .renewNear) == 1, "an older version is not asked again")
+                #expect(owner.count(of: .renewNear) == 1, "an owner without a near cache is not asked again")
             }
         }
     }

@@ -106,7 +106,7 @@ import Testing
         }
     }
 
-    /// An owner of 0.6.0 registers the reader and confirms its renewals, but waits for nobody.
+    /// The owner registers the reader and confirms its renewals, but grants no lease.
     @Test func entryIsNotUsedIfItsOwnerGrantsNoLease() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("near", key: Int.self, value: String.self, options: .cacheOnly())

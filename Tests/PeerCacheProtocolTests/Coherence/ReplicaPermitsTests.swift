@@ -27,7 +27,6 @@ import Testing
         #expect(lease.permits.permit(for: sessions)?.expires == MonotonicTime(milliseconds: 1_190))
     }
 
-    /// An owner of 0.6.0 sends no checkpoints.
     @Test(arguments: [[], [Checkpoint.zero]]) func confirmationWithoutACheckpointRevokesThePermit(checkpoints: [Checkpoint]) {
         var lease = NearLease()
         _ = renew(&lease, at: 1_000, wanting: [rows])
