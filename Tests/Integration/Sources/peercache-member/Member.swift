@@ -64,11 +64,9 @@ import UnixSignals
     }
 
     private static func makeServices(_ peer: CachePeer) -> [any Service] {
-        #if !RELEASED
         if Scenario.selected == .shutdown {
             return [peer as any Service] + ShutdownServices.make(on: peer)
         }
-        #endif
         return [peer]
     }
 

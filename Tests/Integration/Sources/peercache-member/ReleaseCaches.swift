@@ -52,10 +52,8 @@ struct ReleaseCaches: Sendable {
         caches["numbered"] = register("numbered", plain)
         caches["strict"] = register("strict", .strict)
         #endif
-        #if !RELEASED
         caches["built"] = register("built", CacheOptions(nearFor: .zero, version: .build))
         caches["visits"] = peer.cache("visits", key: String.self, value: Stop.self, options: .cacheOnly())
-        #endif
         self.caches = caches
     }
 

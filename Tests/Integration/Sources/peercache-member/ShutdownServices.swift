@@ -1,4 +1,3 @@
-#if !RELEASED
 import Foundation
 import PeerCache
 import PeerCacheCoordination
@@ -33,4 +32,3 @@ enum ShutdownServices {
         return [singleton, SubscriptionLoop(feed: peer.channel("feed", message: Int.self))]
     }
 }
-#endif

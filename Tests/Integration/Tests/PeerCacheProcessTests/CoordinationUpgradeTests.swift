@@ -38,28 +38,30 @@ struct CoordinationUpgradeTests {
         }
     }
 
-    @Test func drainedSingletonMovesToReleasedPeer() async throws {
-        try await GracefulShutdownTests.expectSingletonHandoff(to: .released)
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func drainedSingletonMovesToTheOtherRevision(holder: UpgradeCluster.Revision) async throws {
+        try await GracefulShutdownTests.expectSingletonHandoff(from: holder, to: holder.other)
     }
 
     /// A limiter does not reveal a key's owner, so the test uses enough keys to reach owners of both revisions.
-    @Test func refundsAndResetsAreExact() async throws {
-        try await UpgradeCluster.run { cluster in
-            let released = cluster.members[0]
-            let current = cluster.members[1]
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func refundsAndResetsAreExact(revision: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([revision.other, revision, revision.other, revision]) { cluster in
+            let other = cluster.members[0]
+            let caller = cluster.members[1]
             // An owner that has not created the limiter would reject a refund without decoding it.
             for member in cluster.members {
                 #expect(await member.execute("take warm-up") == ["ok", "1"])
             }
             for number in 0..<20 {
                 let key = "limit-\(number)"
-                await expectRemaining(10, of: key, at: current)
-                #expect(await current.execute("refund \(key)") == ["ok"])
-                await expectRemaining(1, of: key, at: current)
-                #expect(await current.execute("reset \(key)") == ["ok"])
-                await expectRemaining(10, of: key, at: released)
+                await expectRemaining(10, of: key, at: caller)
+                #expect(await caller.execute("refund \(key)") == ["ok"])
+                await expectRemaining(1, of: key, at: caller)
+                #expect(await caller.execute("reset \(key)") == ["ok"])
+                await expectRemaining(10, of: key, at: other)
 
-                #expect(await current.execute("refund \(key)") == ["ok"])
+                #expect(await caller.execute("refund \(key)") == ["ok"])
                 await expectRemaining(1, of: key, at: cluster.members[2])
             }
         }

@@ -24,8 +24,9 @@ struct DependencyUpgradeTests {
         }
     }
 
-    @Test func invalidateAllRemovesInputsAndDerivedValuesOfBothRevisions() async throws {
-        try await UpgradeCluster.run([.released, .current, .released]) { cluster in
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func invalidateAllRemovesInputsAndDerivedValuesOfBothRevisions(caller: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([caller.other, caller, caller.other]) { cluster in
             try cluster.writeToDatabase(Self.keys, "0")
             await cluster.expectAll(Self.keys, ["ok", "0"])
             try cluster.writeToDatabase(Self.keys, "1")
@@ -37,14 +38,15 @@ struct DependencyUpgradeTests {
 
     @Test(arguments: UpgradeCluster.Revision.allCases)
     func refreshReloadsInputAtEitherOwner(inputOwner: UpgradeCluster.Revision) async throws {
-        try await UpgradeCluster.run([inputOwner, .current, .released], scenario: .renewal) { cluster in
+        try await UpgradeCluster.run([inputOwner, inputOwner.other, inputOwner], scenario: .renewal) { cluster in
             let inputs = try await inputsOfRebuilds(in: "refreshed", of: cluster)
             #expect(inputs.first == "new")
         }
     }
 
-    @Test func staleValueIsRebuiltFromStaleInputAtReleasedOwner() async throws {
-        try await UpgradeCluster.run([.released, .current, .released], scenario: .renewal) { cluster in
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func staleValueIsRebuiltFromStaleInputAtEitherOwner(inputOwner: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([inputOwner, inputOwner.other, inputOwner], scenario: .renewal) { cluster in
             _ = try await inputsOfRebuilds(in: "stale", of: cluster)
         }
     }

@@ -4,14 +4,14 @@ import Testing
 /// Tests what SIGTERM does to a process that runs a singleton and a subscription as services.
 @Suite(.integration, .serialized, .timeLimit(.minutes(4))) struct GracefulShutdownTests {
     @Test func sigtermEndsSubscriptionAndDrainsSingleton() async throws {
-        try await Self.expectSingletonHandoff(to: .current)
+        try await Self.expectSingletonHandoff(from: .current, to: .current)
     }
 
-    /// Stops the singleton's holder, which runs the current revision, while two members of `revision` compete for its lease.
-    static func expectSingletonHandoff(to revision: UpgradeCluster.Revision) async throws {
+    /// Stops the singleton's holder, while two members of `revision` compete for its lease.
+    static func expectSingletonHandoff(from holderRevision: UpgradeCluster.Revision, to revision: UpgradeCluster.Revision) async throws {
         try await UpgradeCluster.run([revision, revision]) { cluster in
             let successors = cluster.members
-            try await cluster.start(.current, scenario: .shutdown)
+            try await cluster.start(holderRevision, scenario: .shutdown)
             let holder = cluster.members[2]
             try await eventually("the singleton runs") { holder.firstReport("work") != nil }
             for successor in successors {

@@ -16,9 +16,9 @@ struct NearCacheUpgradeTests {
             let pair = Array(cluster.members.prefix(2))
             for (index, reader) in pair.enumerated() {
                 let writer = pair[1 - index]
-                try await setAll(to: "old", at: writer)
+                await setAll(to: "old", at: writer)
                 try await eventually("\(reader.name) renews its entries", seconds: 60) { try await readsStayLocal(at: reader) }
-                try await setAll(to: "new", at: writer)
+                await setAll(to: "new", at: writer)
                 await cluster.expectAll(Self.keys, ["ok", "new"])
             }
         }
@@ -41,26 +41,26 @@ struct NearCacheUpgradeTests {
         }
     }
 
-    @Test func onlyCurrentOwnersGrantReadLeases() async throws {
+    /// A peer that does not own a session can answer a read by itself only under a read lease.
+    @Test func eitherRevisionGrantsReadLeasesToTheOther() async throws {
         try await UpgradeCluster.run { cluster in
-            let reader = cluster.members[3]
-            let ofReleased = try await cluster.key(in: "session", ownedBy: cluster.members[0])
-            let ofCurrent = try await cluster.key(in: "session", ownedBy: cluster.members[1])
-            #expect(await reader.execute("set \(ofReleased) 1") == ["ok"])
-            #expect(await reader.execute("set \(ofCurrent) 1") == ["ok"])
-            var leasedReadCount = 0
-            try await eventually("\(reader.name) reads under a lease") {
-                #expect(await reader.execute("watch sessions get \(ofReleased)") == ["ok", "1"])
-                if await reader.execute("watch sessions get \(ofCurrent)") == ["ok", "1", "near"] {
-                    leasedReadCount += 1
+            let pair = Array(cluster.members.prefix(2))
+            for (index, owner) in pair.enumerated() {
+                let reader = pair[1 - index]
+                let key = try await cluster.key(in: "session", ownedBy: owner)
+                #expect(await reader.execute("set \(key) 1") == ["ok"])
+                let hitsBefore = try await reader.localHits(in: "sessions")
+                try await eventually("\(reader.name) reads under a lease") {
+                    #expect(await reader.execute("get \(key)") == ["ok", "1"])
+                    return try await reader.localHits(in: "sessions") >= hitsBefore + 50
                 }
-                return leasedReadCount == 50
             }
         }
     }
 
-    @Test func releasedReadersDoNotDelayWrites() async throws {
-        try await UpgradeCluster.run { cluster in
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func readersOfTheOtherRevisionDoNotDelayWrites(revision: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([revision.other, revision, revision.other, revision]) { cluster in
             let owner = cluster.members[1]
             for (cache, writer) in [("price", owner), ("session", cluster.members[3])] {
                 let key = try await cluster.key(in: cache, ownedBy: owner)
@@ -80,8 +80,9 @@ struct NearCacheUpgradeTests {
         }
     }
 
-    @Test func logoutIsVisibleAtOnceInAMixedClusterAndDuringARollback() async throws {
-        try await UpgradeCluster.run([.current, .current, .current], scenario: .logins) { cluster in
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func logoutIsVisibleAtOnceDuringADeploy(from revision: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([revision, revision, revision], scenario: .logins) { cluster in
             var logins: [(user: String, id: String)] = []
             for number in 0..<Self.loginCount {
                 let answer = await cluster.members[0].execute("log-in user-\(number) 1")
@@ -92,7 +93,7 @@ struct NearCacheUpgradeTests {
             // Each step replaces one member, and then ends a quarter of the logins.
             var endedIDs: [String] = []
             for old in cluster.members {
-                try await cluster.start(.released, scenario: .logins)
+                try await cluster.start(revision.other, scenario: .logins)
                 try await cluster.stop(old)
                 for turn in 0..<Self.loginCount / 4 {
                     let login = logins.removeLast()
@@ -139,12 +140,10 @@ struct NearCacheUpgradeTests {
         }
     }
 
-    /// Writes every key, and waits until near-cache entries may no longer be stale. `nearFor` is 1 s.
-    private func setAll(to value: String, at member: MemberProcess) async throws {
+    private func setAll(to value: String, at member: MemberProcess) async {
         for key in Self.keys {
             #expect(await member.execute("set \(key) \(value)") == ["ok"])
         }
-        try await Task.sleep(for: .milliseconds(1_100))
     }
 
     /// Reads for three times `nearFor`, and returns whether no read needed another peer. That is only possible with renewals.

@@ -4,6 +4,7 @@ import Testing
 @Suite(.integration, .serialized, .timeLimit(.minutes(4)), .requiresReleasedPrograms)
 struct TagUpgradeTests {
     private static let keys = ["fast", "near", "strict"].flatMap { cache in (0..<12).map { "\(cache)\($0)" } }
+    private static let roleKeys = (0..<24).map { "role\($0)" }
 
     @Test func removalsWorkInBothDirections() async throws {
         try await UpgradeCluster.run { cluster in
@@ -42,38 +43,39 @@ struct TagUpgradeTests {
         }
     }
 
-    /// The released revision caches nil without its tags. Such absences must not outlive their tags once the deploy has ended.
-    @Test func tagsRemoveAbsencesThatReleasedPeersHaveHandedOff() async throws {
-        try await UpgradeCluster.run([.released, .released, .released]) { cluster in
-            let keys = (0..<24).map { "role\($0)" }
-            await cluster.expectAll(keys, ["miss"])
-            for released in cluster.members {
-                try await cluster.start(.current)
-                try await cluster.stop(released)
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func handoffKeepsAbsencesAndTheirTags(from revision: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([revision, revision, revision]) { cluster in
+            await cluster.expectAll(Self.roleKeys, ["miss"])
+            for old in cluster.members {
+                try await cluster.start(revision.other)
+                try await cluster.stop(old)
             }
-            try await grantRoles(keys, in: cluster)
+            try await expectCachedAbsencesWithTags(in: cluster)
         }
     }
 
     /// The keys' owners and replicas run either revision.
-    @Test func releasedPeersDoNotStoreTheTaggedAbsencesOfCurrentOnes() async throws {
-        try await UpgradeCluster.run { cluster in
-            let keys = (0..<24).map { "role\($0)" }
-            let current = cluster.members[1]
-            for key in keys {
-                #expect(await current.execute("get \(key)") == ["miss"])
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func taggedAbsencesAreStoredByEitherRevision(loader: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([loader, loader.other, loader, loader.other]) { cluster in
+            for key in Self.roleKeys {
+                #expect(await cluster.members[0].execute("get \(key)") == ["miss"])
             }
-            try await cluster.stop(cluster.members[3])
-            try await grantRoles(keys, in: cluster)
+            try await cluster.stop(cluster.members[2])
+            try await expectCachedAbsencesWithTags(in: cluster)
         }
     }
 
-    private func grantRoles(_ keys: [String], in cluster: UpgradeCluster) async throws {
-        try cluster.writeToDatabase(keys, "editor")
-        for key in keys {
+    /// Grants all roles in the database, and expects that each cached nil stays until its own tag is invalidated.
+    private func expectCachedAbsencesWithTags(in cluster: UpgradeCluster) async throws {
+        try cluster.writeToDatabase(Self.roleKeys, "editor")
+        #expect(await cluster.members[0].execute("invalidate-tag role-unrelated") == ["ok"])
+        await cluster.expectAll(Self.roleKeys, ["miss"])
+        for key in Self.roleKeys {
             #expect(await cluster.members[0].execute("invalidate-tag \(key)") == ["ok"])
         }
-        await cluster.expectAll(keys, ["ok", "editor"])
+        await cluster.expectAll(Self.roleKeys, ["ok", "editor"])
     }
 
     /// Lets values expire, so that transfer batches carry watermarks.

@@ -8,6 +8,7 @@ final class UpgradeCluster {
         case current = "peercache-member"
 
         var other: Revision { self == .released ? .current : .released }
+        var nodeProgram: String { self == .released ? "peercache-node-released" : "peercache-node" }
     }
 
     private(set) var members: [MemberProcess] = []

@@ -68,9 +68,10 @@ struct UpgradeTests {
         #expect(load.faults.isEmpty, "PEERCACHE_SEED=\(seed): \(load.faults.prefix(50).joined(separator: "\n"))")
     }
 
-    /// Redis clients write values, TTLs and removals through the released `peercache-node`. The test then kills that process, so the
-    /// current revision can only get the data from the tier.
-    @Test(.enabled(if: RedisServerProcess.isInstalled)) func nodeReadsTierDataWrittenByReleasedRevision() async throws {
+    /// Redis clients write values, TTLs and removals through the `peercache-node` of one revision. The test then kills that process, so
+    /// the other revision can only get the data from the tier.
+    @Test(.enabled(if: RedisServerProcess.isInstalled), arguments: Revision.allCases)
+    func nodeReadsTierDataWrittenByTheOtherRevision(writer: Revision) async throws {
         let server = try await RedisServerProcess()
         func execute(_ program: String, _ commands: [[String]]) async throws -> [RedisReply] {
             let node = try NodeProcess(["--tier", server.url], program: program)
@@ -86,7 +87,7 @@ struct UpgradeTests {
         }
         let long = String(repeating: "long ", count: 100_000)
         let written = try await execute(
-            "peercache-node-released",
+            writer.nodeProgram,
             [
                 ["SET", "text", "é"], ["SET", "long", long], ["SET", "ends", "later", "EX", "1000"], ["INCRBY", "count", "41"],
                 ["HSET", "hash", "field", "1", "other", "2"], ["SET", "removed", "1"], ["DEL", "removed"], ["SET", "over", "1", "PX", "1"],
@@ -104,7 +105,7 @@ struct UpgradeTests {
             "\(written)"
         )
         let read = try await execute(
-            "peercache-node",
+            writer.other.nodeProgram,
             [
                 ["GET", "text"], ["GET", "long"], ["GET", "ends"], ["INCR", "count"], ["HGET", "hash", "other"], ["GET", "removed"],
                 ["GET", "over"], ["TTL", "text"], ["TTL", "ends"],
