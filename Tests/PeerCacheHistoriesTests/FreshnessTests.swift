@@ -187,4 +187,14 @@ import Testing
         #expect(allows(freshness, changeAt: 9_900, readAt: 30_000, returning: nil, fault: .kill))
         #expect(!allows(freshness, changeAt: 5_000, readAt: 30_000, returning: nil, fault: .kill))
     }
+
+    @Test func unreachableReplicasExcuseAMissOnlyDuringAFault() {
+        var freshness = Freshness(.primaryBackup)
+        freshness.durability = .onceReplicated
+        #expect(!allows(freshness, changeAt: 5_000, readAt: 12_000, returning: nil, fault: .partition))
+        freshness.missesIfUnreachable = true
+        #expect(allows(freshness, changeAt: 5_000, readAt: 12_000, returning: nil, fault: .partition))
+        #expect(!allows(freshness, changeAt: 5_000, readAt: 30_000, returning: nil, fault: .partition))
+        #expect(!allows(freshness, changeAt: 5_000, readAt: 12_000, returning: nil, fault: .deploy))
+    }
 }

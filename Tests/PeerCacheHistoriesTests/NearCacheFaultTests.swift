@@ -237,7 +237,9 @@ import Testing
     /// The others declare the reader dead, and forget it long before its entries expire.
     @Test(arguments: [LinkCondition.rejecting, .dropping]) func confirmedInvalidationCoversALongNearFor(link: LinkCondition) async throws {
         @Sendable func catalog(on instance: ServiceInstance) -> Cache<Int, Int> {
-            instance.peer.cache("catalog", key: Int.self, value: Int.self, options: CacheOptions(nearFor: .minutes(10)))
+            var options = CacheOptions.reloadable(ttl: .hours(1))
+            options.nearFor = .minutes(10)
+            return instance.peer.cache("catalog", key: Int.self, value: Int.self, options: options)
         }
         try await ServiceCluster.run { cluster in
             let keys = Array(0..<20)

@@ -28,8 +28,9 @@ import Testing
         try await ServiceCluster.run { cluster in
             let batchCount = Lock(0)
             let rows = Dictionary(uniqueKeysWithValues: (0..<200).map { ($0, $0) })
+            let options = ServiceInstance.rowOptions
             let caches = try await blockVictim(of: cluster) { instance in
-                instance.peer.cache("batched", key: Int.self, value: Int.self, codec: .json, batch: rows.count) { keys in
+                instance.peer.cache("batched", key: Int.self, value: Int.self, codec: .json, options: options, batch: rows.count) { keys in
                     batchCount.withLock { $0 += 1 }
                     return Dictionary(uniqueKeysWithValues: keys.map { ($0, Loaded($0)) })
                 }

@@ -12,6 +12,7 @@ struct ServiceInstance: Sendable {
     }
 
     static let sessionsName = "sessions"
+    static let rowOptions = CacheOptions.reloadable(ttl: .hours(1))
 
     let port: Int
     let process: SimulatedProcess
@@ -36,8 +37,10 @@ struct ServiceInstance: Sendable {
         self.process = process
         self.database = database
         peer = try CachePeer(configuration: configuration)
-        rows = peer.cache("rows", key: Int.self, value: Int.self) { key in try await database.query(key, from: port) }
-        rowsWithoutLoader = peer.cache("rows-without-loader", key: Int.self, value: Int.self)
+        rows = peer.cache("rows", key: Int.self, value: Int.self, options: Self.rowOptions) { key in
+            try await database.query(key, from: port)
+        }
+        rowsWithoutLoader = peer.cache("rows-without-loader", key: Int.self, value: Int.self, options: Self.rowOptions)
         sessions = SessionStore(peer, name: Self.sessionsName, options: .sessions(ttl: .hours(1)))
         visits = peer.cache("visits", key: Int.self, value: Int.self, options: .cacheOnly())
     }

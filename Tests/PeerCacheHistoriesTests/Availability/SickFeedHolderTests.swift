@@ -20,7 +20,7 @@ import Testing
         let faults = Lock<[Int: Fault]>([:])
 
         func makeFeed(on instance: ServiceInstance) -> ChangeFeed {
-            _ = instance.peer.cache("changed", key: Int.self, value: Int.self)
+            _ = instance.peer.cache("changed", key: Int.self, value: Int.self, options: ServiceInstance.rowOptions)
             return instance.peer.changeFeed("db") { [self] start, _ in
                 while fault(of: instance) == .hungQuery {
                     // The unstructured task ignores the query's cancellation.

@@ -78,7 +78,7 @@ import Testing
     @Test func poolIsIgnoredOnceItsLoadHasTimedOut() async throws {
         try await ServiceCluster.run(databaseLatency: Self.latency) { cluster in
             let read = try await startBlockedRead(0, with: .getOrLoad, priority: .background, in: cluster)
-            try await ClusterClock.sleep(for: CacheOptions().loadTimeout)
+            try await ClusterClock.sleep(for: ServiceInstance.rowOptions.loadTimeout)
             try await cluster.wait(atMost: .seconds(30)) { cluster.isRecovered }
             try await expectNoSickPeer(in: cluster)
 

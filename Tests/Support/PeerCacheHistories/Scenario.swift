@@ -37,7 +37,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
     package let episodes: [Episode.Kind]
     /// The number of instances in each region.
     let instanceCount: Int
-    /// The replicas of the caches that do not use a preset.
+    /// The replicas of most reloadable caches.
     let copies: Int
     let detectsFailuresFast: Bool
     let evictsLeastRecentlyUsed: Bool

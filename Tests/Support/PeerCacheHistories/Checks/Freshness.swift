@@ -56,6 +56,8 @@ package struct Freshness: Sendable {
 
     package var faultTolerance: FaultTolerance
     package var durability = Durability.reloadable
+    /// Whether a read returns nil, instead of throwing, if no replica responds. A reloadable cache without a loader does that.
+    package var missesIfUnreachable = false
     /// The number of peers that store each value.
     package var copies = 3
     package var changeOrder = ChangeOrder.versions
@@ -110,7 +112,9 @@ package struct Freshness: Sendable {
     private func versionOfMiss(by read: Call, after changes: [Change], in history: History) -> Int? {
         guard durability != .none else { return nil }
         // A strict read reports a miss if it cannot confirm its value with a quorum.
-        guard faultTolerance != .strict || history.isUndisturbed(read) else { return nil }
+        if faultTolerance == .strict || missesIfUnreachable, !history.isUndisturbed(read) {
+            return nil
+        }
         let explanation = changes.last { change in
             change.call.start <= read.end && (change.isRemoval || mayBeLost(change.call, before: read, in: history))
         }

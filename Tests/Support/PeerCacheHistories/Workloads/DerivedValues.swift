@@ -17,7 +17,7 @@ struct DerivedValues: Workload {
     private var keys: KeyWindow { KeyWindow(recorder) }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let products = peer.cache("products", key: Int.self, value: Int.self, options: CacheOptions(copies: copies)) { key in
+        let products = peer.cache("products", key: Int.self, value: Int.self, options: .reloadable(copies: copies)) { key in
             try await rows.query(key)
         }
         let summaries = derivedCache("summaries", from: products, on: peer)
@@ -42,7 +42,9 @@ struct DerivedValues: Workload {
     }
 
     private func derivedCache(_ name: String, from input: Cache<Int, Int>, on peer: CachePeer) -> Cache<Int, Int> {
-        peer.cache(name, key: Int.self, value: Int.self, options: CacheOptions(copies: copies, dependsOn: [input])) { key in
+        var options = CacheOptions.reloadable(copies: copies)
+        options.dependsOn = [input]
+        return peer.cache(name, key: Int.self, value: Int.self, options: options) { key in
             let version = try await input.get(key)
             await recorder.sleep(upTo: .milliseconds(20))
             return version

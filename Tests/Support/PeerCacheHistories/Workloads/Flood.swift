@@ -6,7 +6,7 @@ final class Flood: Workload {
     enum Kind {
         /// Reloadable values, which the stores must evict before any session.
         case loadedValues
-        /// Values that the stores cannot tell from sessions, except by how often they are read.
+        /// Cache-only values, which the stores cannot tell from sessions, except by how often they are read.
         case writtenValues
     }
 
@@ -29,7 +29,8 @@ final class Flood: Workload {
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         let value = [UInt8](repeating: 0, count: Self.valueBytes)
         let loader: @Sendable (Int) -> [UInt8]? = { _ in value }
-        let options = CacheOptions(copies: 3, nearFor: .zero)
+        var options: CacheOptions = kind == .loadedValues ? .reloadable(copies: 3) : .cacheOnly()
+        options.nearFor = .zero
         let cache = peer.cache("flood", key: Int.self, value: [UInt8].self, options: options, loader: kind == .loadedValues ? loader : nil)
         var client = Client { await self.add(value, to: cache, on: instance) }
         client.prepare = {

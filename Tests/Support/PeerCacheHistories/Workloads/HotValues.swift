@@ -47,14 +47,8 @@ final class HotValues: Workload {
         values = VersionLedger(recorder)
     }
 
-    /// Uses the default near cache.
-    static func ordinary(copies: Int, _ recorder: Recorder) -> HotValues {
-        var freshness = Freshness(.primaryBackup)
-        freshness.durability = .onceReplicated
-        freshness.copies = copies
-        freshness.nearFor = LoadedValues.nearFor
-        let options = CacheOptions(copies: copies, throwsIfUnreachable: true)
-        return HotValues(freshness: freshness, recorder) { peer in .cache(named: "hot-values", options: options, on: peer) }
+    static func ordinary(_ cache: WrittenCache, _ recorder: Recorder) -> HotValues {
+        HotValues(freshness: cache.freshness, recorder) { peer in .cache(named: "hot-values", options: cache.options, on: peer) }
     }
 
     static func cacheOnly(_ recorder: Recorder) -> HotValues {

@@ -19,9 +19,9 @@ struct LoadedValues: Workload {
         rows = VersionLedger(recorder)
     }
 
-    /// Uses the default options, or adds expiry and refreshes, or turns the near cache off.
+    /// Uses the plain preset, or adds early expiry and refreshes, or turns the near cache off.
     static func ordinary(copies: Int, _ recorder: Recorder) -> LoadedValues {
-        var options = CacheOptions(copies: recorder.oneIn(4) ? 1 : copies)
+        var options = CacheOptions.reloadable(copies: recorder.oneIn(4) ? 1 : copies)
         var freshness = Freshness(.primaryBackup)
         freshness.writerSeesChange = true
         freshness.copies = options.copies
@@ -44,7 +44,7 @@ struct LoadedValues: Workload {
     }
 
     static func acrossRegions(_ recorder: Recorder) -> LoadedValues {
-        LoadedValues(name: "regional-rows", options: CacheOptions(), freshness: .acrossRegions, recorder)
+        LoadedValues(name: "regional-rows", options: .reloadable(), freshness: .acrossRegions, recorder)
     }
 
     private var keys: KeyWindow { KeyWindow(recorder) }

@@ -19,7 +19,8 @@ struct NearValues: Workload {
     }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let options = CacheOptions(copies: 1, nearFor: nearFor)
+        var options = CacheOptions.reloadable(copies: 1)
+        options.nearFor = nearFor
         let cache = peer.cache("hot-rows", key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
         rows.add(instance, probe: CacheProbe(cache, on: peer)) { key in await read([key], cache, on: instance) }
         var client = Client {

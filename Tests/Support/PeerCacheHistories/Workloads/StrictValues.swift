@@ -23,7 +23,7 @@ final class StrictValues: Workload {
 
     private let name: String
     private let options: CacheOptions
-    /// The instance that registers the name as a primary-backup cache, as another release would.
+    /// The instance that registers the name as a reloadable cache, as another release would.
     private let oddInstance: InstanceNumber?
     private let keyCount: Int
     /// The spaces that follow the number in each value.
@@ -68,7 +68,7 @@ final class StrictValues: Workload {
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
         if instance.number == oddInstance {
-            _ = peer.cache(name, key: Int.self, value: [UInt8].self)
+            _ = peer.cache(name, key: Int.self, value: [UInt8].self, options: .reloadable())
             return Client(makeCall: {})
         }
         let cache = peer.cache(name, key: Int.self, value: [UInt8].self, options: options)

@@ -17,7 +17,7 @@ struct TaggedValues: Workload {
     private var keys: KeyWindow { KeyWindow(recorder) }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let lists = peer.cache("lists", key: Int.self, value: Int.self, codec: .json, options: CacheOptions(copies: copies)) { list, _ in
+        let lists = peer.cache("lists", key: Int.self, value: Int.self, codec: .json, options: .reloadable(copies: copies)) { list, _ in
             let row = list / Self.listsPerRow
             return Loaded(try await rows.query(row), tags: ["row:\(row)"])
         }

@@ -66,8 +66,8 @@ final class TierWrites: Workload {
     }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
-        let cache = peer.cache("tiered", key: Int.self, value: String.self, options: options)
+        // Without a loader, the cache would require the tier, and refuse the writes that this workload needs queued during an outage.
+        let cache = peer.cache("tiered", key: Int.self, value: String.self, options: .cacheOnly()) { _ in nil }
         return Client {
             if let key = self.takeKeyToRemove() {
                 await self.remove(key, from: cache, on: instance)

@@ -50,7 +50,7 @@ extension Scenario {
         case .stampedes:
             [Stampedes(recorder)]
         case .writtenValues:
-            [WrittenValues.ordinary(copies: copies, recorder), HotValues.ordinary(copies: copies, recorder)]
+            [WrittenValues.ordinary(drawWrittenCache(recorder), recorder), HotValues.ordinary(drawWrittenCache(recorder), recorder)]
         case .sessions where episodes.contains(where: \.separatesVictim):
             [WrittenValues.sessions(named: "sessions", recorder), HotValues.logins(recorder), SeparatedLogouts(recorder)]
         case .sessions:
@@ -85,5 +85,13 @@ extension Scenario {
         case .regions:
             [LoadedValues.acrossRegions(recorder), WrittenValues.acrossRegions(recorder)]
         }
+    }
+
+    private func drawWrittenCache(_ recorder: Recorder) -> WrittenCache {
+        // A full store may evict any reloadable value, so no miss could be checked.
+        if features.contains(.fullStore) || recorder.oneIn(2) {
+            return .cacheOnly
+        }
+        return .reloadable(copies: copies)
     }
 }

@@ -1,6 +1,6 @@
 import PeerCache
 
-/// Values that exist only in the cache, such as sessions. Each key has one writer at a time, so its versions have a known order.
+/// Values that the application writes itself, such as sessions. Each key has one writer at a time, so its versions have a known order.
 struct WrittenValues: Workload {
     /// The three calls that the workload makes, on a cache or on a session store.
     private struct Store: Sendable {
@@ -43,20 +43,16 @@ struct WrittenValues: Workload {
         }
     }
 
-    static func ordinary(copies: Int, _ recorder: Recorder) -> WrittenValues {
-        var freshness = Freshness(.primaryBackup)
-        freshness.durability = .onceReplicated
-        freshness.copies = copies
-        freshness.nearFor = LoadedValues.nearFor
-        // Without this option, a read that reaches no replica would look like a lost value.
-        let options = CacheOptions(copies: copies, throwsIfUnreachable: true)
-        return WrittenValues(name: "values", options: options, freshness: freshness, recorder)
+    static func ordinary(_ cache: WrittenCache, _ recorder: Recorder) -> WrittenValues {
+        WrittenValues(name: "values", options: cache.options, freshness: cache.freshness, recorder)
     }
 
     static func acrossRegions(_ recorder: Recorder) -> WrittenValues {
+        var options = CacheOptions.cacheOnly()
+        options.acrossRegions = .values
         var freshness = Freshness.acrossRegions
         freshness.durability = .none
-        return WrittenValues(name: "regional-values", options: CacheOptions(acrossRegions: .values), freshness: freshness, recorder)
+        return WrittenValues(name: "regional-values", options: options, freshness: freshness, recorder)
     }
 
     static func strict(_ recorder: Recorder) -> WrittenValues {
@@ -92,7 +88,7 @@ struct WrittenValues: Workload {
         var client = Client { await makeCall(store, on: instance) }
         client.makeCallWhileSeparated = { await overwriteIdleKey(store, on: instance) }
         if freshness.faultTolerance == .regional {
-            let cache = peer.cache(name, key: Int.self, value: Int.self, options: CacheOptions(acrossRegions: .values))
+            let cache = peer.cache(name, key: Int.self, value: Int.self)
             client.makeCallWhileSeparated = { await touchOldValue(in: cache, on: instance) }
         }
         client.prepare = {
