@@ -58,7 +58,8 @@ struct Catalog: Sendable {
 
     init(peer: CachePeer, release: Release) throws {
         let database = try Database()
-        let options = CacheOptions(ttl: Self.lifetime, absentFor: Self.lifetime)
+        var options = CacheOptions.reloadable(ttl: Self.lifetime)
+        options.absentFor = Self.lifetime
 
         func prices<Key: CacheKey>(_ name: String, by column: String) -> Cache<Key, String> {
             peer.cache(name, key: Key.self, value: String.self, options: options) { key in
@@ -78,7 +79,8 @@ struct Catalog: Sendable {
             return Loaded(list ?? "", tags: ["category:\(category)"])
         }
 
-        let pageOptions = CacheOptions(ttl: Self.lifetime, dependsOn: [products])
+        var pageOptions = CacheOptions.reloadable(ttl: Self.lifetime)
+        pageOptions.dependsOn = [products]
         pages = peer.cache("pages", key: Int.self, value: String.self, options: pageOptions) { [products] id in
             try await products.get(id) ?? "not found"
         }

@@ -24,7 +24,8 @@ struct Samples: Sendable {
     let caches: [String: Cache<String, String>]
 
     init(peer: CachePeer, database: Database) {
-        let options = CacheOptions(ttl: Catalog.lifetime, nearFor: .zero)
+        var options = CacheOptions.reloadable(ttl: Catalog.lifetime)
+        options.nearFor = .zero
         var caches: [String: Cache<String, String>] = [:]
         let kinds = Self.columns.flatMap { column in [(column, "keys"), (column, "tags")] }
         for (column, kind) in kinds + [("uuid", "all")] {

@@ -25,12 +25,18 @@ struct ApplicationCaches: Sendable {
         self.peer = peer
         sessions = peer.cache("sessions", key: String.self, value: String.self, options: .cacheOnly())
         counters = peer.cache("counters", key: String.self, value: Int.self, options: .cacheOnly())
-        prices = peer.cache("prices", key: String.self, value: String.self, options: .init(copies: 1))
+        // The values outlive any test, so a missed invalidation stays visible.
+        let rowOptions = CacheOptions.reloadable(ttl: .hours(24))
+        var priceOptions = rowOptions
+        priceOptions.copies = 1
+        prices = peer.cache("prices", key: String.self, value: String.self, options: priceOptions)
         let database = ProcessInfo.processInfo.environment["PEERCACHE_DATABASE"]
-        rows = peer.cache("rows", key: String.self, value: String.self) { key in
+        rows = peer.cache("rows", key: String.self, value: String.self, options: rowOptions) { key in
             try database.map { try String(contentsOfFile: "\($0)/\(key)", encoding: .utf8) }
         }
-        roles = peer.cache("roles", key: String.self, value: String.self, options: .init(absentFor: .seconds(600))) { key, _ in
+        var roleOptions = rowOptions
+        roleOptions.absentFor = .seconds(600)
+        roles = peer.cache("roles", key: String.self, value: String.self, options: roleOptions) { key, _ in
             let role = database.flatMap { try? String(contentsOfFile: "\($0)/\(key)", encoding: .utf8) }
             return Loaded(role, tags: [key])
         }

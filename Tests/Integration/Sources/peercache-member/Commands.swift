@@ -6,7 +6,7 @@ import PeerCache
 ///     set KEY VALUE ID, remove KEY ID, get KEY ID, state ID, voters ID, address ID, tag KEY VALUE COUNT ID, untag CACHE TAG ID
 ///
 /// The key's prefix selects the cache:
-/// - `fast` needs one acknowledgement per write.
+/// - `fast` is reloadable, so it needs one acknowledgement per write.
 /// - `near` has a near cache, and a loader that returns `0` for keys that end in `loaded`.
 /// - `short` has a TTL of 3 s.
 /// - All other keys use a strict cache.
@@ -50,10 +50,15 @@ struct Commands: Sendable {
         renewing = Scenario.selected == .renewal ? RenewingCaches(peer) : nil
         privateTypes = Scenario.selected == .privateTypes ? PrivateTypes(peer) : nil
         releases = Scenario.selected == .releases ? ReleaseCaches(peer) : nil
-        strict = peer.cache("strict", key: String.self, value: String.self, options: CacheOptions(copies: 3, readFrom: 2, ackedBy: 2))
-        fast = peer.cache("fast", key: String.self, value: String.self, options: CacheOptions(copies: 3, nearFor: .zero))
-        near = peer.cache("near", key: String.self, value: String.self) { $0.hasSuffix("loaded") ? "0" : nil }
-        short = peer.cache("short", key: String.self, value: String.self, options: CacheOptions(ttl: .seconds(3)))
+        strict = peer.cache("strict", key: String.self, value: String.self, options: .strict)
+        var fastOptions = CacheOptions.reloadable(ttl: .hours(1))
+        fastOptions.copies = 3
+        fastOptions.nearFor = .zero
+        fast = peer.cache("fast", key: String.self, value: String.self, options: fastOptions)
+        near = peer.cache("near", key: String.self, value: String.self, options: .reloadable(ttl: .hours(1))) { key in
+            key.hasSuffix("loaded") ? "0" : nil
+        }
+        short = peer.cache("short", key: String.self, value: String.self, options: .reloadable(ttl: .seconds(3)))
     }
 
     func start(_ line: String) {

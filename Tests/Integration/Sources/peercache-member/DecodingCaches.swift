@@ -17,12 +17,14 @@ struct DecodingCaches: Sendable {
     private let caches: [String: Cache<String, ChangingValue>]
 
     init(_ peer: CachePeer) {
-        let fast = CacheOptions(nearFor: .zero)
-        let strict = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+        var cacheOnly = CacheOptions.cacheOnly()
+        cacheOnly.nearFor = .zero
+        var reloadable = CacheOptions.reloadable(ttl: .hours(1))
+        reloadable.nearFor = .zero
         let load: @Sendable (String) async throws -> ChangingValue? = { _ in ChangingValue.loaded }
-        let kept = peer.cache("kept", key: String.self, value: ChangingValue.self, options: fast)
-        let reloaded = peer.cache("reloaded", key: String.self, value: ChangingValue.self, options: fast, loader: load)
-        let quorum = peer.cache("quorum", key: String.self, value: ChangingValue.self, options: strict, loader: load)
+        let kept = peer.cache("kept", key: String.self, value: ChangingValue.self, options: cacheOnly)
+        let reloaded = peer.cache("reloaded", key: String.self, value: ChangingValue.self, options: reloadable, loader: load)
+        let quorum = peer.cache("quorum", key: String.self, value: ChangingValue.self, options: .strict, loader: load)
         caches = ["kept": kept, "reloaded": reloaded, "quorum": quorum]
     }
 

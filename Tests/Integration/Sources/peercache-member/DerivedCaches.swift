@@ -14,13 +14,17 @@ struct DerivedCaches: Sendable {
 
     init(_ peer: CachePeer) {
         let database = ProcessInfo.processInfo.environment["PEERCACHE_DATABASE"]
-        let items = peer.cache("items", key: String.self, value: String.self) { key in
+        // The values outlive any test, so a missed invalidation stays visible.
+        var options = CacheOptions.reloadable(ttl: .hours(24))
+        let items = peer.cache("items", key: String.self, value: String.self, options: options) { key in
             try database.map { try String(contentsOfFile: "\($0)/\(key)", encoding: .utf8) }
         }
-        let fragments = peer.cache("fragments", key: String.self, value: String.self, options: .init(dependsOn: [items])) { key in
+        options.dependsOn = [items]
+        let fragments = peer.cache("fragments", key: String.self, value: String.self, options: options) { key in
             try await items.get(key)
         }
-        pages = peer.cache("pages", key: String.self, value: String.self, options: .init(dependsOn: [fragments])) { key in
+        options.dependsOn = [fragments]
+        pages = peer.cache("pages", key: String.self, value: String.self, options: options) { key in
             let fragment = try await fragments.get(key)
             try await Task.sleep(for: .milliseconds(20))  // Gives invalidations time to race with the build.
             return fragment

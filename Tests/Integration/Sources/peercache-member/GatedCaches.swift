@@ -26,7 +26,8 @@ struct GatedCaches: Sendable {
     private var caches: [String: Cache<String, String>] = [:]
 
     init(_ peer: CachePeer) {
-        var options = CacheOptions(nearFor: .zero)
+        var options = CacheOptions.reloadable(ttl: .hours(1))
+        options.nearFor = .zero
         options.loadTimeout = .seconds(30)
         for name in ["gated0", "gated1"] {
             caches[name] = peer.cache(name, key: String.self, value: String.self, options: options) { [database] key in

@@ -26,9 +26,11 @@ struct PrivateTypes: Sendable {
         }
 
         let row = Row(writer: peer.id)
-        let keys = peer.cache("private-keys", key: RowID.self, value: String.self)
-        let rows = peer.cache("private-values", key: Int.self, value: Row.self)
-        let lists = peer.cache("local-values", key: Int.self, value: [LocalRow].self)
+        // A cache-only cache would not compare the names of its value types.
+        let options = CacheOptions.reloadable(ttl: .hours(1))
+        let keys = peer.cache("private-keys", key: RowID.self, value: String.self, options: options)
+        let rows = peer.cache("private-values", key: Int.self, value: Row.self, options: options)
+        let lists = peer.cache("local-values", key: Int.self, value: [LocalRow].self, options: options)
         let settings = peer.everywhere("local-settings", initially: [LocalRow](), refreshEvery: .seconds(3600)) { [LocalRow(row: row)] }
         values = [
             Accessors(write: { try await keys.set(RowID(rawValue: $0), row.writer) }, read: { try await keys.get(RowID(rawValue: $0)) }),

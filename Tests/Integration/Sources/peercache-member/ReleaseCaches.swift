@@ -37,22 +37,25 @@ struct ReleaseCaches: Sendable {
     init(_ peer: CachePeer) {
         self.peer = peer
         let database = ProcessInfo.processInfo.environment["PEERCACHE_DATABASE"] ?? ""
-        func register(_ name: String, _ options: CacheOptions) -> Cache<String, Stop> {
-            peer.cache(name, key: String.self, value: Stop.self, codec: .json, options: options) { key, _ in
+        func register(_ name: String, _ options: CacheOptions, version: CacheOptions.Version? = nil) -> Cache<String, Stop> {
+            var options = options
+            options.version = version
+            return peer.cache(name, key: String.self, value: Stop.self, codec: .json, options: options) { key, _ in
                 Loaded(Stop(name: try String(contentsOfFile: "\(database)/\(key)", encoding: .utf8)), tags: ["stops"])
             }
         }
 
-        let plain = CacheOptions(nearFor: .zero)
+        var plain = CacheOptions.reloadable(ttl: .hours(1))
+        plain.nearFor = .zero
         var caches = ["forgotten": register("forgotten", plain)]
         #if NEXT_RELEASE
-        caches["numbered"] = register("numbered", CacheOptions(nearFor: .zero, version: 2))
-        caches["strict"] = register("strict", CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, version: 2))
+        caches["numbered"] = register("numbered", plain, version: 2)
+        caches["strict"] = register("strict", .strict, version: 2)
         #else
         caches["numbered"] = register("numbered", plain)
         caches["strict"] = register("strict", .strict)
         #endif
-        caches["built"] = register("built", CacheOptions(nearFor: .zero, version: .build))
+        caches["built"] = register("built", plain, version: .build)
         caches["visits"] = peer.cache("visits", key: String.self, value: Stop.self, options: .cacheOnly())
         self.caches = caches
     }

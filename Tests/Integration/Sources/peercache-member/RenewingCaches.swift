@@ -12,10 +12,17 @@ struct RenewingCaches: Sendable {
     private var caches: [String: Cache<String, String>] = [:]
 
     init(_ peer: CachePeer) {
+        var input = CacheOptions.reloadable(ttl: .seconds(8))
+        input.nearFor = .zero
+        var refreshed = input
         // An input is reloaded only after a third of its TTL, so the refresh must come later than that.
-        let refreshed = CacheOptions(ttl: .seconds(8), nearFor: .zero, refreshAt: 0.4)
-        add("refreshed", options: refreshed, inputOptions: CacheOptions(ttl: .seconds(8), nearFor: .zero), to: peer)
-        let stale = CacheOptions(ttl: .seconds(1), nearFor: .zero, staleFor: .seconds(3600), softTimeout: .zero)
+        refreshed.refreshAt = 0.4
+        add("refreshed", options: refreshed, inputOptions: input, to: peer)
+
+        var stale = CacheOptions.reloadable(ttl: .seconds(1))
+        stale.nearFor = .zero
+        stale.staleFor = .seconds(3600)
+        stale.softTimeout = .zero
         add("stale", options: stale, inputOptions: stale, to: peer)
     }
 
