@@ -8,6 +8,8 @@ struct DeployedWorkload: Sendable {
     /// The script writes the version of each row to this file.
     private static let databaseFile = "database"
     private static let queryTime = Duration.milliseconds(5)
+    /// The values outlive any scenario, so that no expiry looks like a loss or hides a stale value.
+    private static let rowOptions = CacheOptions.reloadable(ttl: .hours(24))
     private static let sessionTTL = Duration.seconds(3_600)
     private static let claimDuration = Duration.seconds(3_600)
     private static let singletonTrialTime = Duration.seconds(3)
@@ -22,8 +24,8 @@ struct DeployedWorkload: Sendable {
 
     init(peer: CachePeer) {
         self.peer = peer
-        rows = peer.cache("rows", key: Int.self, value: Int.self) { row in try await Self.queryVersion(of: row) }
-        ballast = peer.cache("ballast", key: Int.self, value: String.self) { _ in Self.reloadedBallast }
+        rows = peer.cache("rows", key: Int.self, value: Int.self, options: Self.rowOptions) { row in try await Self.queryVersion(of: row) }
+        ballast = peer.cache("ballast", key: Int.self, value: String.self, options: Self.rowOptions) { _ in Self.reloadedBallast }
         sessions = SessionStore(peer, options: .sessions(ttl: Self.sessionTTL))
     }
 

@@ -9,7 +9,9 @@ struct Items: Sendable {
     private let cache: Cache<Int, Int>
 
     init(peer: CachePeer) {
-        cache = peer.cache("items", key: Int.self, value: Int.self) { key in try await Self.queryVersion(of: key) }
+        cache = peer.cache("items", key: Int.self, value: Int.self, options: .reloadable(ttl: .hours(24))) { key in
+            try await Self.queryVersion(of: key)
+        }
     }
 
     private static func queryVersion(of key: Int) async throws -> Int {

@@ -19,7 +19,7 @@ struct NearValues: Sendable {
 
     init(peer: CachePeer) {
         leased = peer.cache("leased-values", key: Int.self, value: Int.self, options: .cacheOnly())
-        ordinary = peer.cache("ordinary-values", key: Int.self, value: Int.self)
+        ordinary = peer.cache("ordinary-values", key: Int.self, value: Int.self, options: .reloadable(ttl: .hours(24)))
     }
 
     /// Stores keys that other instances own in both caches, reads them for a second, and returns them.

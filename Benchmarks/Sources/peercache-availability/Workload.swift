@@ -32,6 +32,8 @@ struct Workload: Sendable {
     private static let allKeys = 0..<1_000_000
     private static let limiterKeys = 0..<1_000
     private static let plantedSessions = 0..<2_000
+    /// The values outlive any scenario, so that no expiry looks like a loss or hides a stale value.
+    private static let rowOptions = CacheOptions.reloadable(ttl: .hours(24))
     private static let sessionTTL = Duration.seconds(3_600)
     private static let queryTime = Duration.milliseconds(5)
     private static let rowBytes = 100
@@ -46,15 +48,19 @@ struct Workload: Sendable {
     private let limiter: RateLimiter<Int>
 
     init(peer: CachePeer) {
-        rows = peer.cache("rows", key: Int.self, value: String.self) { _ in
+        rows = peer.cache("rows", key: Int.self, value: String.self, options: Self.rowOptions) { _ in
             record("loader")
             return try await Self.queryDatabase()
         }
-        let products = peer.cache("products", key: Int.self, value: String.self) { _ in try await Self.queryDatabase() }
+        let products = peer.cache("products", key: Int.self, value: String.self, options: Self.rowOptions) { _ in
+            try await Self.queryDatabase()
+        }
         self.products = products
-        pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { try await products.get($0) }
-        lists = peer.cache("lists", key: Int.self, value: String.self)
-        ballast = peer.cache("ballast", key: Int.self, value: String.self)
+        var pageOptions = Self.rowOptions
+        pageOptions.dependsOn = [products]
+        pages = peer.cache("pages", key: Int.self, value: String.self, options: pageOptions) { try await products.get($0) }
+        lists = peer.cache("lists", key: Int.self, value: String.self, options: Self.rowOptions)
+        ballast = peer.cache("ballast", key: Int.self, value: String.self, options: Self.rowOptions)
         sessions = peer.cache("sessions", key: String.self, value: String.self, options: .sessions(ttl: Self.sessionTTL))
         limiter = peer.rateLimiter("api", key: Int.self, limit: 1_000, per: .seconds(60))
     }

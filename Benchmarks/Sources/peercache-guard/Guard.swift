@@ -74,10 +74,10 @@ struct Guard: AsyncParsableCommand {
     }
 
     private static func measure(client: CachePeer, server: CachePeer, served loop: any EventLoop) async throws -> [Path] {
-        let options = CacheOptions(copies: 1, nearFor: .zero)
-        let plain = Self.cache(client, "far", options)
-        let near = Self.cache(client, "near", .init(copies: 1, nearFor: .seconds(60)))
-        _ = (Self.cache(server, "far", options), Self.cache(server, "near", .init(copies: 1, nearFor: .seconds(60))))
+        let plain = Self.cache(client, "far", nearFor: .zero)
+        let near = Self.cache(client, "near", nearFor: .seconds(60))
+        _ = Self.cache(server, "far", nearFor: .zero)
+        _ = Self.cache(server, "near", nearFor: .seconds(60))
         for _ in 0..<1_000 {
             if client.readiness.isReady, server.readiness.isReady, client.snapshot().memberCount == 2 {
                 break
@@ -142,8 +142,11 @@ struct Guard: AsyncParsableCommand {
         return paths
     }
 
-    private static func cache(_ peer: CachePeer, _ name: String, _ options: CacheOptions) -> Cache<Int, ByteBuffer> {
-        peer.cache(name, key: Int.self, value: ByteBuffer.self, options: options)
+    private static func cache(_ peer: CachePeer, _ name: String, nearFor: Duration) -> Cache<Int, ByteBuffer> {
+        var options = CacheOptions.reloadable(ttl: .hours(1))
+        options.copies = 1
+        options.nearFor = nearFor
+        return peer.cache(name, key: Int.self, value: ByteBuffer.self, options: options)
     }
 
     /// Returns the allocations per operation. Other threads allocate occasionally, so this takes the minimum over several rounds.

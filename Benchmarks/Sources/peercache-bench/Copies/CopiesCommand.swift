@@ -11,13 +11,20 @@ struct CopiesVariant {
 
     static let all = [(1, 1), (2, 1), (2, 2), (3, 1), (3, 2)].map { CopiesVariant(copies: $0.0, ackedBy: $0.1) }
 
+    private var options: CacheOptions {
+        if ackedBy == 1 {
+            return .reloadable(copies: copies, nearFor: .zero)
+        }
+        if ackedBy == copies {
+            return CacheOptions(copies: copies, readFrom: 1, ackedBy: ackedBy)
+        }
+        var options = CacheOptions.cacheOnly()
+        options.nearFor = .zero
+        return options
+    }
+
     func cache(of peer: BenchPeer) -> Cache<String, ByteBuffer> {
-        peer.peer.cache(
-            "copies-\(copies)-\(ackedBy)",
-            key: String.self,
-            value: ByteBuffer.self,
-            options: CacheOptions(copies: copies, ackedBy: ackedBy, nearFor: .zero)
-        )
+        peer.peer.cache("copies-\(copies)-\(ackedBy)", key: String.self, value: ByteBuffer.self, options: options)
     }
 }
 
@@ -28,7 +35,7 @@ struct CopiesCommand: AsyncParsableCommand {
         abstract: "Measures remote sets with 1 to 3 copies and 1 or 2 acknowledgements, compared with Redis SET.",
         discussion: """
             Runs three processes on loopback. In copies.C.A, the cache has C copies, and a set returns once A replicas have stored it. \
-            2.2 is a strict cache, like any cache whose readFrom plus ackedBy exceeds its copies. The others are primary-backup caches. \
+            2.2 is a strict cache, 3.2 is cache-only, and the others are reloadable. \
             The baseline is Redis SET without a replica. With two acknowledgements, SET followed by WAIT 1 is measured too, on a primary \
             with C - 1 replicas.
             """

@@ -48,10 +48,12 @@ struct DependenciesCommand: AsyncParsableCommand {
     }
 
     private func measure(_ peers: [CachePeer], into measurements: inout Measurements) async throws {
-        let plain = peers.map { $0.cache("plain", key: Int.self, value: String.self) }
-        let products = peers.map { $0.cache("products", key: Int.self, value: String.self) { "product \($0)" } }
-        let pages = zip(peers, products).map { peer, products in
-            peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { key in
+        let plain = peers.map { $0.cache("plain", key: Int.self, value: String.self, options: .reloadable()) }
+        let products = peers.map { $0.cache("products", key: Int.self, value: String.self, options: .reloadable()) { "product \($0)" } }
+        let pages = zip(peers, products).map { peer, products -> Cache<Int, String> in
+            var options = CacheOptions.reloadable()
+            options.dependsOn = [products]
+            return peer.cache("pages", key: Int.self, value: String.self, options: options) { key in
                 try await products.getMany(key..<key + 5).values.joined()
             }
         }

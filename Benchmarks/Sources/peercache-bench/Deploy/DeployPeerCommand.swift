@@ -78,7 +78,7 @@ struct DeployCluster: ParsableArguments {
     /// Registers the benchmark's cache. The near cache is disabled so that every read tests the cluster, and each load takes as long as a
     /// database query.
     func cache(of peer: CachePeer, loaded: @escaping @Sendable () -> Void = {}) -> Cache<Int, String> {
-        peer.cache("deploy", key: Int.self, value: String.self, options: CacheOptions(copies: 2, nearFor: .zero)) { key in
+        peer.cache("deploy", key: Int.self, value: String.self, options: .reloadable(nearFor: .zero)) { key in
             loaded()
             try await Task.sleep(for: .milliseconds(20))
             return value

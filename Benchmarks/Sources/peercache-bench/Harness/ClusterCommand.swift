@@ -29,7 +29,7 @@ struct ClusterCommand: AsyncParsableCommand {
         settings.cache = "cluster"
         settings.secret = (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 16) }.joined(separator: "-")
         settings.memoryMegabytes = options.memoryMegabytes(peers: peers, copies: copies)
-        settings.options = CacheOptions(copies: copies, nearFor: options.near ? nil : .zero)
+        settings.options = .reloadable(copies: copies, nearFor: options.near ? nil : .zero)
         let value = options.value
         let cluster = try await LocalCluster(peers: peers, loops: options.loops, settings) { _ in value }
         let load = try options.load(cluster.peers.map(\.cache))

@@ -10,9 +10,9 @@ struct LoadCommand: AsyncParsableCommand {
         abstract: "Runs gets and sets against a running cluster as an observer, which is a client that stores no keys.",
         discussion: """
             The cluster's peers must have registered a cache with string keys and byte buffer values: peer.cache("bench", key: \
-            String.self, value: ByteBuffer.self). The benchmark overwrites the keys key:0000000000000 and so on. It sets all keys first \
-            unless you pass --no-fill. This process has no loader, so a key that the cluster neither stores nor can load counts as \
-            absent.
+            String.self, value: ByteBuffer.self, options: .reloadable(ttl: .hours(24))). The benchmark overwrites the keys \
+            key:0000000000000 and so on. It sets all keys first unless you pass --no-fill. This process has no loader, so a key that \
+            the cluster neither stores nor can load counts as absent.
             """
     )
 
@@ -48,7 +48,7 @@ struct LoadCommand: AsyncParsableCommand {
         settings.seeds = target
         settings.secret = secret ?? ProcessInfo.processInfo.environment[BenchPeer.secretVariable]
         settings.memoryMegabytes = options.buffersMegabytes
-        settings.options = CacheOptions(nearFor: options.near ? nil : .zero)
+        settings.options = .reloadable(nearFor: options.near ? nil : .zero)
         let observer = try BenchPeer(settings, on: MultiThreadedEventLoopGroup(numberOfThreads: options.loops))
         let running = Task { try await observer.peer.run() }
         let outcome: Result<Void, any Error>

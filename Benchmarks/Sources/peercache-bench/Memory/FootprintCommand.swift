@@ -88,7 +88,7 @@ struct FootprintCommand: AsyncParsableCommand {
         configuration.memory = .megabytes(memory)
         configuration.logger.logLevel = .error
         let peer = try CachePeer(configuration: configuration)
-        let cache = peer.cache("values", key: Int.self, value: Value.self, codec: codec)
+        let cache = peer.cache("values", key: Int.self, value: Value.self, codec: codec, options: .reloadable())
         let running = Task { try await peer.run() }
         defer { running.cancel() }
         for _ in 0..<2 {

@@ -30,7 +30,7 @@ final class NearPeer<Value: Sendable>: Sendable {
             key: String.self,
             value: Value.self,
             codec: codec,
-            options: CacheOptions(copies: 1, nearFor: .seconds(24 * 3600))
+            options: .reloadable(copies: 1, nearFor: .seconds(24 * 3600))
         )
         self.peer = peer
         running = Task { try await peer.run() }

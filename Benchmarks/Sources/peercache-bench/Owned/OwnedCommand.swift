@@ -34,7 +34,7 @@ struct OwnedCommand: AsyncParsableCommand {
 
     func run() async throws {
         Machine.write(asJSON: json)
-        let settings = BenchPeer.Settings(options: CacheOptions(nearFor: .zero))
+        let settings = BenchPeer.Settings(options: .reloadable(nearFor: .zero))
         let peers = try (0..<2).map { _ in try BenchPeer(settings, on: MultiThreadedEventLoopGroup.singleton) }
         try await withThrowingTaskGroup(of: Void.self) { group in
             for member in peers {

@@ -4,7 +4,7 @@ import Foundation
 import NIOCore
 import NIOPosix
 
-/// Measures `SET` followed by `WAIT 1` on a Redis server with replicas, which is the closest equivalent to a `set` with `ackedBy: 2`.
+/// Measures `SET` followed by `WAIT 1` on a Redis server with replicas, which is the closest equivalent to a cache-only `set`.
 ///
 /// redis-benchmark cannot send this pair of commands, so this class has its own clients. They share one event loop. Each client has its own
 /// connection and sends both commands in a single write.

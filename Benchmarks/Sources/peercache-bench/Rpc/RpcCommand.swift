@@ -46,7 +46,7 @@ struct RpcCommand: AsyncParsableCommand {
     @Option(help: "Systems to compare with: any of floor,redis,valkey,memcached,groupcache, or none.")
     var against = "floor,redis,valkey,memcached,groupcache"
     @Option(help: "Number of other processes that own the keys.") var others = 2
-    @Flag(help: "Use a strict cache (copies 3, readFrom 2, ackedBy 2) with two other processes. Redis SET is followed by WAIT 1.")
+    @Flag(help: "Use a strict cache (3 copies, quorums of 2) with two other processes. Redis SET is followed by WAIT 1.")
     var strict = false
 
     func validate() throws {

@@ -98,7 +98,7 @@ extension BenchPeer.Settings {
             settings.minimumPeers = 2
         }
         if kind == .strict {
-            settings.options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+            settings.options = .strict
         }
         return settings
     }

@@ -45,7 +45,7 @@ struct ScrapeCommand: AsyncParsableCommand {
         }
         guard let first, let port = first.adminAddress?.split(separator: ":").last.flatMap({ Int($0) }) else { return }
         for number in 0..<caches {
-            let cache = first.cache("cache-\(number)", key: Int.self, value: String.self, options: .init(copies: 1))
+            let cache = first.cache("cache-\(number)", key: Int.self, value: String.self, options: .reloadable(copies: 1))
             for key in 0..<20 {
                 try? await cache.set(key, "value")
             }

@@ -27,9 +27,13 @@ enum ShopVisitors {
 enum ShopSettings {
     static let ttl = Duration.seconds(3600)
     static let memoryMegabytes = 256
-    static let productOptions = CacheOptions(ttl: ttl)
-    /// Carts have three copies and no near cache, as the manual recommends for sessions.
-    static let cartOptions = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero)
+    static let productOptions = CacheOptions.reloadable(ttl: ttl)
+    /// Carts exist only in the cache. They have no near cache, so every read goes to the owner.
+    static var cartOptions: CacheOptions {
+        var options = CacheOptions.cacheOnly(ttl: ttl)
+        options.nearFor = .zero
+        return options
+    }
     static let cartCount = 1000
     static let sessionCount = 1000
     static let sessionTTL = Duration.seconds(7 * 24 * 3600)

@@ -18,7 +18,7 @@ struct BenchPeer {
         var secret: String?
         var memoryMegabytes = 256
         /// The default has one copy and no near cache. Reading a key that another peer owns then always takes exactly one request.
-        var options = CacheOptions(copies: 1, nearFor: .zero)
+        var options = CacheOptions.reloadable(copies: 1, nearFor: .zero)
         /// The minimum cluster size, which must be set for strict caches.
         var minimumPeers: Int?
         var weight = 1
