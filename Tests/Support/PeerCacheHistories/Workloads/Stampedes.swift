@@ -28,7 +28,9 @@ final class Stampedes: Workload {
     }
 
     func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
-        let cache = peer.cache("stampedes", key: Int.self, value: Int.self, options: .reloadable()) { key in await self.load(key, on: instance) }
+        let cache = peer.cache("stampedes", key: Int.self, value: Int.self, options: .reloadable()) { key in
+            await self.load(key, on: instance)
+        }
         return Client {
             guard self.recorder.oneIn(Self.readerCount) else { return }
             let key = Int(self.recorder.now.sinceStart / Self.keyInterval)
