@@ -44,7 +44,7 @@ extension Scenario {
     private func makeWorkloads(for feature: Feature, _ recorder: Recorder) -> [any Workload] {
         switch feature {
         case .loadedValues:
-            [LoadedValues.ordinary(copies: copies, recorder)]
+            [LoadedValues.withLoader(copies: copies, recorder), LoadedValues.withoutLoader(copies: copies, recorder)]
         case .nearValues:
             [NearValues(recorder), HotValues.cacheOnly(recorder)]
         case .stampedes:
