@@ -11,11 +11,9 @@ extension ByteCache {
         }
         let hashedKey = untyped.descriptor.key(key)
         let token = untyped.descriptor.sharesEntries ? untyped.nearCache.nearToken(hashedKey.hash) : nil
-        // A typed cache that replaces this one after this check outdates the token, so it never finds an entry of the wrong type.
-        let isCurrent = cache === untyped
         guard let found = try await read(key, othersMayLoad: false, freshness: .configured) else { return nil }
 
-        guard let token, isCurrent, let entry = untyped.keepShared(found, for: hashedKey, token: token) else {
+        guard let token, let entry = untyped.keepShared(found, for: hashedKey, token: token) else {
             return SharedEntry(bytes: found.bytes, ttl: found.ttl?.duration)
         }
         return entry
@@ -31,7 +29,6 @@ extension UntypedCache {
             key.withUnsafeBytes { bytes in
                 guard let hit = near.enter(bytes) else { return nil }
                 defer { near.leave(hit) }
-                // A typed cache may have replaced this one in the meantime, so the cast must be checked.
                 return Unmanaged<AnyObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { ($0 as? NearBox<SharedEntry>)?.value }
             }
         }

@@ -3,9 +3,8 @@ package import PeerCacheEngine
 /// An untyped cache of byte keys and byte values, for protocol adapters and tools that cannot use the typed API.
 ///
 /// A `ByteCache` shares its entries with the typed caches of the same name on all peers. It sees keys and values in encoded form, such as
-/// UTF-8 or JSON. If this process later registers a typed cache with that name, the typed cache's options and loader apply. If the cache
-/// uses source versions (`ValueCodec.versioned(by:)`), operations on a key throw `.incompatibleCache`, because each stored value is
-/// prefixed with its version.
+/// UTF-8 or JSON. If the cache uses source versions (`ValueCodec.versioned(by:)`), operations on a key throw `.incompatibleCache`, because
+/// each stored value is prefixed with its version.
 ///
 /// Operations throw the same errors as those of ``Cache``.
 package struct ByteCache: Sendable {
@@ -50,26 +49,29 @@ package struct ByteCache: Sendable {
         }
     }
 
-    private let caches: CacheRegistry
+    /// The registry in which a later declaration can replace `initialCache`, or nil if this handle has declared the cache itself.
+    private let caches: CacheRegistry?
     private let initialCache: UntypedCache
     /// The time to live of values that are stored without one.
     package var defaultTTL: Duration?
-    /// The underlying cache. It is looked up on every use, because registering a typed cache with the same name replaces it.
-    var cache: UntypedCache { caches.ownCache(named: initialCache.baseName) ?? initialCache }
+    var cache: UntypedCache { caches?.ownCache(named: initialCache.baseName) ?? initialCache }
 
-    /// Creates a handle that does not use the near cache. `options.ttl` becomes the handle's default time to live. The other options are
-    /// ignored if the cache is already registered.
-    package init(_ peer: CachePeer, _ name: String, options: CacheOptions = .init()) {
-        var options = options
-        options.nearFor = .zero
-        self.init(peer, name, exactOptions: options)
+    /// Creates a handle for the cache with this name, whether the application declares it earlier or later. Until then, it is best-effort.
+    package init(_ peer: CachePeer, _ name: String) {
+        var options = CacheOptions.bestEffort()
+        options.purpose = .store
+        caches = peer.engine.caches
+        initialCache = peer.register(peer.engine.caches.ownVersion(of: name), options: options, types: .undeclared, loader: nil)
     }
 
-    /// Creates a handle whose options may enable read leases, which only ``getShared(_:)`` uses.
-    init(_ peer: CachePeer, _ name: String, exactOptions options: CacheOptions) {
-        caches = peer.engine.caches
+    /// Declares a cache of bytes. `options.ttl` becomes the handle's default time to live.
+    /// - Parameter purpose: Only a cache for `.sessions` uses read leases, in ``getShared(_:)``.
+    package init(_ peer: CachePeer, _ name: String, options: CacheOptions, purpose: CacheOptions.Purpose = .store) {
+        var options = options
+        options.purpose = purpose
+        caches = nil
         defaultTTL = options.ttl
-        initialCache = peer.register(caches.ownVersion(of: name), options: options, types: .untyped, loader: nil)
+        initialCache = peer.registerOwnVersion(of: name, options: options, types: .untyped, loader: nil)
         if initialCache.descriptor.sharesEntries {
             _ = peer.engine.plugins.first { OfferReceiver(caches: peer.engine.caches) }
         }
@@ -276,7 +278,8 @@ package struct ByteCache: Sendable {
         let untyped = cache
         do {
             let callDeadline = try await untyped.preconditions.prepare()
-            try await untyped.invalidator.removeAllCheckingTier(until: min(callDeadline, untyped.cluster.removalDeadline))
+            let deadline = min(callDeadline, untyped.cluster.removalDeadline)
+            try await untyped.invalidator.withLinkedCaches { try await $0.removeAllCheckingTier(until: deadline) }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

@@ -52,12 +52,12 @@ extension Cache {
 
     /// Returns the value in a near-cache entry that has expired, is suspended, or was added by a concurrent read.
     private func alreadyDecodedValue(_ key: HashedKey, stamp: Stamp) -> Value? {
-        guard near.storesDecodedValues, let object = untyped.nearCache.object(for: key, stamp: stamp) else { return nil }
+        guard let object = untyped.nearCache.object(for: key, stamp: stamp) else { return nil }
         guard let box = object as? NearBox<Value> else { return nil }
         return box.value
     }
 
-    /// - Parameter decoded: Returns the decoded value. It is called only if the near cache stores decoded values.
+    /// - Parameter decoded: Returns the decoded value. It is called only if the value may be kept.
     func insertIntoNearCache(_ found: FoundValue, _ key: HashedKey, token: NearStore.Token, isWrite: Bool, decoded: () -> Value?) {
         guard found.ttl != .zero, !untyped.fences.hasPendingInvalidation(of: key, tags: found.tags) else { return }
         var tags: NearTags?
@@ -67,14 +67,15 @@ extension Cache {
             }
             tags = current
         }
+        guard let value = decoded() else { return }
         let object: AnyObject
         var byteCount = found.bytes.readableBytes
-        if untyped.descriptor.copiesObjects {
-            object = NearBox<ByteBuffer>(found.bytes, tags: tags)
-        } else {
-            guard let value = decoded() else { return }
+        if untyped.descriptor.sharesObjects || ValueType.isShareable(value) {
             object = NearBox<Value>(value, tags: tags)
             byteCount = untyped.nearCache.decodedSize.charge(for: value, encodedBytes: codec.uncompressedByteCount(of: found.bytes))
+        } else {
+            object = EncodedNearBox(found.bytes, tags: tags)
+            untyped.nearCache.copiedObjectsLog.note(Value.self, in: untyped.baseName, to: untyped.cluster.logger)
         }
         untyped.nearCache.keepNear(object, of: found, for: key, bytes: byteCount + found.tags.bytes.count, token: token, isWrite: isWrite)
     }

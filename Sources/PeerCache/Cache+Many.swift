@@ -18,13 +18,13 @@ extension Cache {
         var values: [Key: Value] = [:]
         var requested: [Key] = []
         let count = min(keys.underestimatedCount, Self.reservedCapacityMax)
-        if near.storesDecodedValues {
+        if near.isEnabled {
             keys.withContiguousStorageIfAvailable { prefetchNearEntries(of: $0) }
             values.reserveCapacity(count)
         } else {
             requested.reserveCapacity(count)
         }
-        var list = keyList(count: near.storesDecodedValues ? 0 : count)
+        var list = keyList(count: near.isEnabled ? 0 : count)
         for key in keys {
             if let value = nearValue(key) {
                 try put(value, for: key, into: &values)
@@ -182,7 +182,7 @@ extension Cache {
     }
 
     /// Stores several values. Each owner is normally sent one request per 1,024 keys. If the cache is strict, uses a tier or source
-    /// versions, or has an ``CacheOptions/ackedBy`` above 1, the values are instead written like ``set(_:_:ttl:)``, 64 at a time.
+    /// versions, or is cache-only, the values are instead written like ``set(_:_:ttl:)``, 64 at a time.
     ///
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {

@@ -11,7 +11,7 @@ extension Cache {
     ///
     /// If another peer owns the key, this takes two requests, plus two for each conflict with another write. Strict caches do not support
     /// updates. No update is lost while the owner is running or during a handoff. If the owner crashes, the most recent updates can be
-    /// lost. With 3 copies and ``CacheOptions/ackedBy`` set to 2, updates are lost only if two peers crash.
+    /// lost. In a cache-only cache, updates are lost only if two peers crash.
     ///
     /// If the stored value cannot be decoded, `change` receives nil. In a cache without a loader, the stored value then remains unless
     /// `change` assigns a new one. Use ``remove(_:)`` to remove it.

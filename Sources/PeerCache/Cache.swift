@@ -72,7 +72,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     /// Stores a value under a key.
     ///
-    /// When this returns, ``CacheOptions/ackedBy`` replicas have the value, including the key's owner. The other replicas receive it later.
+    /// When this returns, the key's owner has the value. So does a second replica in a cache-only cache, and a quorum in a strict one.
     /// No healthy instance reads the old value any more. One that is paused or cut off stops within ``CacheOptions/nearFor``.
     ///
     /// - Parameters:
@@ -228,14 +228,13 @@ extension Cache {
         // Copy `near` so that the closure does not capture `self`, which would cost three retains. The copy holds raw pointers, so
         // `withExtendedLifetime` below must keep `self` alive.
         let near = near
-        guard near.storesDecodedValues else {
-            return near.storesEncodedValues ? decodedNearValue(key) : nil
-        }
+        guard near.isEnabled else { return nil }
         return withExtendedLifetime(self) {
             // Do the whole lookup inside the closure, because a custom key type may call the closure twice or not at all.
             key.withKeyBytes { bytes in
                 guard let hit = near.enter(bytes) else { return nil }
-                // The cast is safe because every entry of this cache is a `NearBox<Value>`. Read the value without retaining the box.
+                guard !hit.isEncoded else { return decodeAndLeave(hit) }
+                // The cast is safe because every other entry of this cache is a `NearBox<Value>`. Do not retain the box.
                 let value = Unmanaged<NearBox<Value>>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.value }
                 near.leave(hit)
                 return value
@@ -243,16 +242,13 @@ extension Cache {
         }
     }
 
-    /// Looks up a key in a near cache that holds encoded values, so that each reader decodes its own object.
-    @inlinable
+    /// Decodes a near-cache entry whose value contains objects.
+    @usableFromInline
     @inline(never)
-    func decodedNearValue(_ key: Key) -> Value? {
-        let bytes: ByteBuffer? = key.withKeyBytes { bytes in
-            guard let hit = near.enter(bytes) else { return nil }
-            defer { near.leave(hit) }
-            return Unmanaged<NearBox<ByteBuffer>>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.value }
-        }
-        return bytes.flatMap { try? codec.decode($0) }
+    func decodeAndLeave(_ hit: NearReader.Hit) -> Value? {
+        let bytes = Unmanaged<EncodedNearBox>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.bytes }
+        near.leave(hit)
+        return try? codec.decode(bytes)
     }
 
     @usableFromInline

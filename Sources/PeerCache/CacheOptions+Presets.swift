@@ -1,5 +1,3 @@
-internal import PeerCacheEngine
-
 /// Presets for the three kinds of cache. To change further options, assign a preset to a variable and set its properties.
 extension CacheOptions {
     /// Returns options for values that a loader or a `getOrLoad` closure can restore, such as rows of a database.
@@ -8,9 +6,7 @@ extension CacheOptions {
     /// written with `set`.
     /// - Parameter ttl: The time to live. It limits how long a value stays stale if its invalidation is forgotten or lost.
     public static func reloadable(ttl: Duration) -> CacheOptions {
-        var options = CacheOptions(ttl: ttl)
-        options.presetKind = .reloadable
-        return options
+        CacheOptions(.reloadable, ttl: ttl, copies: 2)
     }
 
     /// Returns options for values that no loader can restore, such as counters.
@@ -22,10 +18,7 @@ extension CacheOptions {
     /// These values are evicted after reloadable ones and handed off before them, even if some come from a loader or `getOrLoad`.
     /// - Parameter ttl: The time to live, or nil to keep values until they are evicted.
     public static func cacheOnly(ttl: Duration? = nil) -> CacheOptions {
-        var options = CacheOptions(ttl: ttl, copies: 3, ackedBy: 2, throwsIfUnreachable: true)
-        options.presetKind = .cacheOnly
-        options.enableReadLeases()
-        return options
+        CacheOptions(.cacheOnly, ttl: ttl, copies: 3)
     }
 
     /// Returns options for sessions. They are those of ``cacheOnly(ttl:)``, and also keep the keys out of logs and the admin page.
@@ -43,10 +36,39 @@ extension CacheOptions {
     ///
     /// Each value has three replicas, and every read and write must reach two of them. The peer needs
     /// ``CachePeerConfiguration/minimumPeers``. A strict cache does not support ``Cache/update(_:ttl:_:)`` or ``Cache/touch(_:ttl:)``.
-    public static var strict: CacheOptions { strict(ttl: nil) }
+    public static var strict: CacheOptions { strict() }
 
-    /// Returns the options of ``strict`` with a time to live.
-    public static func strict(ttl: Duration?) -> CacheOptions {
-        CacheOptions(ttl: ttl, copies: 3, readFrom: 2, ackedBy: 2)
+    /// Returns the options of ``strict`` with a time to live, or with other quorums. `readFrom` + `ackedBy` must exceed `copies`.
+    /// - Parameters:
+    ///   - ttl: The time to live, or nil to keep values until they are evicted.
+    ///   - copies: The number of replicas of each value, 2...7.
+    ///   - readFrom: The number of replicas that a read must reach.
+    ///   - ackedBy: The number of replicas that must store a write before it returns.
+    public static func strict(ttl: Duration? = nil, copies: Int = 3, readFrom: Int = 2, ackedBy: Int = 2) -> CacheOptions {
+        CacheOptions(.strict(readFrom: readFrom, ackedBy: ackedBy), ttl: ttl, copies: copies)
+    }
+}
+
+/// The options of the caches for which the application has passed none.
+extension CacheOptions {
+    /// The options of a cache with a loader.
+    static let defaultWithLoader = reloadable(ttl: .minutes(5))
+
+    /// The options of a session store.
+    static let defaultForSessions = sessions(ttl: .hours(12))
+
+    /// The options of reloadable values that have their own lifetimes, such as pages.
+    package static let reloadableWithoutTTL = CacheOptions(.reloadable, ttl: nil, copies: 2)
+
+    /// Returns the options of a Redis database or of a rate limiter's counts. See `CacheKind.bestEffort`.
+    package static func bestEffort(ttl: Duration? = nil) -> CacheOptions {
+        CacheOptions(.bestEffort, ttl: ttl, copies: 2)
+    }
+
+    /// The options of a call that only asks for an existing cache. No new cache can be registered with them.
+    static var lookup: CacheOptions {
+        var options = reloadableWithoutTTL
+        options.purpose = .lookup
+        return options
     }
 }

@@ -3,7 +3,6 @@
 // strict caches, the tier, regions, metrics and the admin port. It also provides `ByteCache`, the untyped API behind the adapters.
 
 package import PeerCacheEngine
-public import NIOCore
 public import ServiceLifecycle
 internal import PeerCacheQuorum
 internal import PeerCacheRegions
@@ -34,7 +33,6 @@ public final class CachePeer: Service, Sendable {
     /// The key type of each cache that the application has registered, by the cache's name.
     package let keyTypes = Lock<[String: any CacheKey.Type]>([:])
     let fieldWatch = FieldWatch()
-    let ignoredSettings = IgnoredSettingsLog()
     let refusedLoads = Lock(RefusedLoads())
     let makePeerID: @Sendable () -> PeerID
 
@@ -212,182 +210,6 @@ public final class CachePeer: Service, Sendable {
     public var address: String? { transport.view.flatMap { $0.member(cluster.me)?.record.address.description } }
 
     var transport: PeerTransport { identity.withLock { $0.transport } }
-
-    /// Registers a cache and returns a typed handle to it. Calls with the same name and types return the same cache, and the options and
-    /// loader of the first call stay in effect. A later call that passes other options logs a warning.
-    ///
-    /// A strict cache must be registered on all peers. A primary-backup cache need not be. Peers that have not registered it still own a
-    /// share of its keys. If one of those keys misses, the reading peer runs the loader. If the options are invalid, ``run()`` and the
-    /// cache's throwing operations throw `.invalidConfiguration`. If the name is already registered with other types, the cache's
-    /// operations throw `.incompatibleCache`.
-    ///
-    /// - Parameters:
-    ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - key: The key type.
-    ///   - value: The value type.
-    ///   - codec: The codec that encodes values for storage and transfer.
-    ///   - options: The cache's expiry, replication and loading settings.
-    ///   - loader: Loads a value, or returns nil if the key does not exist. Without a loader, a miss returns nil.
-    public func cache<Key: CacheKey, Value: Sendable>(
-        _ name: String,
-        key: Key.Type,
-        value: Value.Type,
-        codec: ValueCodec<Value>,
-        options: CacheOptions = .init(),
-        loader: (@Sendable (Key) async throws -> Value?)? = nil
-    ) -> Cache<Key, Value> {
-        let erased: ErasedLoader? = loader.map { loader in
-            ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: false) { key, _ in Loaded(try await loader(key)) }
-        }
-        return register(name, codec, options, erased)
-    }
-
-    /// Registers a cache whose loader returns a ``Loaded``, which specifies whether the value is stored, and for how long. The loader
-    /// receives the old value, or nil if there is none or if it was built from inputs with a TTL. Return the old value if the data source
-    /// reports "not modified". The other parameters are the same as with a plain loader.
-    public func cache<Key: CacheKey, Value: Sendable>(
-        _ name: String,
-        key: Key.Type,
-        value: Value.Type,
-        codec: ValueCodec<Value>,
-        options: CacheOptions = .init(),
-        loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
-    ) -> Cache<Key, Value> {
-        register(name, codec, options, ErasedLoader(tagNames(name), codec, receivesOldValue: true, returnsLoaded: true, loader))
-    }
-
-    /// Registers a cache whose loader takes many keys at once, for queries like `WHERE id IN (…)`. It is otherwise like any other cache.
-    ///
-    /// Keys that miss within about a millisecond of each other share one loader call. If the loader throws, all keys in the batch fail.
-    /// - Parameters:
-    ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - key: The key type.
-    ///   - value: The value type.
-    ///   - codec: The codec that encodes values for storage and transfer.
-    ///   - options: The cache's expiry, replication and loading settings.
-    ///   - batch: The maximum number of keys per call, clamped to 1...10,000. `getMany` loads up to 1,024 keys at a time.
-    ///   - loader: Loads the values of the keys. A key that is omitted from the result has no value.
-    public func cache<Key: CacheKey, Value: Sendable>(
-        _ name: String,
-        key: Key.Type,
-        value: Value.Type,
-        codec: ValueCodec<Value>,
-        options: CacheOptions = .init(),
-        batch: Int,
-        loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
-    ) -> Cache<Key, Value> {
-        let countMax = max(1, min(batch, Self.batchKeysMax))
-        let batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
-        var erased = ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: true) { key, _ in
-            try await batcher.load(key)
-        }
-        erased.batchSize = countMax
-        erased.batcher = batcher
-        return register(name, codec, options, erased)
-    }
-
-    private static let batchKeysMax = 10_000
-
-    private func tagNames(_ cache: String) -> TagNames {
-        TagNames(cache: cache, secret: hashKey.hashSecret(cache: cache))
-    }
-
-    private func register<Key: CacheKey, Value: Sendable>(
-        _ name: String,
-        _ codec: ValueCodec<Value>,
-        _ options: CacheOptions,
-        _ loader: ErasedLoader?
-    ) -> Cache<Key, Value> {
-        var types = CacheTypes(
-            key: TypeName.qualified(Key.self),
-            value: TypeName.qualified(Value.self),
-            codec: codec.name,
-            isVersioned: codec.isVersioned,
-            local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)]
-        )
-        types.hasObjects = ValueType.hasObjects(Value.self)
-        types.version = options.version?.text(inRelease: configuration.release)
-        let untyped = registerOwnVersion(of: name, options: options, types: types, loader: loader)
-        if untyped.descriptor.failure == nil {
-            keyTypes.withLock { $0[name] = Key.self }
-        }
-        return Cache(untyped: untyped, codec: codec)
-    }
-
-    /// Registers a cache that stores `Codable` values as JSON. Bytes, strings and buffers have their own overloads, which do not use JSON.
-    public func cache<Key: CacheKey, Value: Codable & Sendable>(
-        _ name: String,
-        key: Key.Type,
-        value: Value.Type,
-        options: CacheOptions = .init(),
-        loader: (@Sendable (Key) async throws -> Value?)? = nil
-    ) -> Cache<Key, Value> {
-        cache(name, key: key, value: value, codec: .json, options: options, loader: loader)
-    }
-
-    /// Registers a cache whose loader returns a ``Loaded``, with the codec that a plain loader would get.
-    public func cache<Key: CacheKey, Value: Codable & Sendable>(
-        _ name: String,
-        key: Key.Type,
-        value: Value.Type,
-        options: CacheOptions = .init(),
-        loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
-    ) -> Cache<Key, Value> {
-        cache(name, key: key, value: value, codec: Self.defaultCodec(), options: options, loader: loader)
-    }
-
-    /// Registers a cache whose loader takes many keys at once, with the codec that a plain loader would get.
-    public func cache<Key: CacheKey, Value: Codable & Sendable>(
-        _ name: String,
-        key: Key.Type,
-        value: Value.Type,
-        options: CacheOptions = .init(),
-        batch: Int,
-        loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
-    ) -> Cache<Key, Value> {
-        cache(name, key: key, value: value, codec: Self.defaultCodec(), options: options, batch: batch, loader: loader)
-    }
-
-    private static func defaultCodec<Value: Codable & Sendable>() -> ValueCodec<Value> {
-        let rawCodecs: [Any] = [ValueCodec<[UInt8]>.bytes, ValueCodec<String>.utf8, ValueCodec<ByteBuffer>.buffer]
-        for case let codec as ValueCodec<Value> in rawCodecs {
-            return codec
-        }
-        return .json
-    }
-
-    /// Registers a cache that stores raw bytes.
-    public func cache<Key: CacheKey>(
-        _ name: String,
-        key: Key.Type,
-        value: [UInt8].Type,
-        options: CacheOptions = .init(),
-        loader: (@Sendable (Key) async throws -> [UInt8]?)? = nil
-    ) -> Cache<Key, [UInt8]> {
-        cache(name, key: key, value: value, codec: .bytes, options: options, loader: loader)
-    }
-
-    /// Registers a cache that stores strings as UTF-8.
-    public func cache<Key: CacheKey>(
-        _ name: String,
-        key: Key.Type,
-        value: String.Type,
-        options: CacheOptions = .init(),
-        loader: (@Sendable (Key) async throws -> String?)? = nil
-    ) -> Cache<Key, String> {
-        cache(name, key: key, value: value, codec: .utf8, options: options, loader: loader)
-    }
-
-    /// Registers a cache that stores the readable bytes of buffers.
-    public func cache<Key: CacheKey>(
-        _ name: String,
-        key: Key.Type,
-        value: ByteBuffer.Type,
-        options: CacheOptions = .init(),
-        loader: (@Sendable (Key) async throws -> ByteBuffer?)? = nil
-    ) -> Cache<Key, ByteBuffer> {
-        cache(name, key: key, value: value, codec: .buffer, options: options, loader: loader)
-    }
 }
 
 extension PeerID {

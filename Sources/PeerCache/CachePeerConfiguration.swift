@@ -127,7 +127,7 @@ public struct CachePeerConfiguration: Sendable {
     /// slows other requests more. Defaults to 32 MiB.
     public var transferRate = ByteCount.megabytes(32)
 
-    /// How many peers must find each other before a new cluster serves its strict caches (`CacheOptions.readFrom`), 1...65,535. Strict
+    /// How many peers must find each other before a new cluster serves its strict caches, 1...65,535. Strict
     /// caches require this setting, and it must be the same on all peers. Use more than half of the initial peers, so that no minority can
     /// mistake itself for a new cluster. A change feed acknowledges no rows while its cluster has fewer members.
     public var minimumPeers: Int?
@@ -135,7 +135,7 @@ public struct CachePeerConfiguration: Sendable {
     /// How many members this peer's cluster must have, 1...65,535. Defaults to 1.
     ///
     /// While there are fewer, the peer is not ready and runs no singleton. Claims, sessions and other caches that have
-    /// `throwsIfUnreachable` and no loader throw `.peerUnreachable`, but keep their values. Use more than half of your instances. Discovery
+    /// `.cacheOnly` and no loader throw `.peerUnreachable`, but keep their values. Use more than half of your instances. Discovery
     /// must list unready instances, and the platform must start this many without waiting for their readiness.
     ///
     /// This is independent of ``minimumPeers``, which concerns only strict caches and change feeds.

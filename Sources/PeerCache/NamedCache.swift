@@ -12,11 +12,6 @@ extension Cache: NamedCache {
         LoadContext.current?.inputs?.discardInputs()
     }
 
-    /// Declares that even the written values can be produced again, so that a peer may drop them if it has missed invalidations.
-    package func declareReloadable() {
-        untyped.classification.declareReloadable()
-    }
-
     /// Declares that the application has no access to this cache, so that no warning asks for it to be listed in `dependsOn`.
     package func markInternal() {
         untyped.inputs.dependencyNode.markInternal()

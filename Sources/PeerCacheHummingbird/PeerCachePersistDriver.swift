@@ -21,16 +21,17 @@ public struct PeerCachePersistDriver: PersistDriver {
     private static let defaultSessionKeyPrefix = "hbs."
 
     private let store: SessionStore
+    /// Writes the keys without ``sessionKeyPrefix``. It uses the same cache as ``store``, and differs only in its default lifetime.
+    private let otherValues: SessionStore
     private let sessionKeyPrefix: String
 
     /// Creates a driver and registers its cache with the peer.
     /// - Parameters:
     ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` only if it is zero. By default,
-    ///     values survive a crash, because each has three replicas and two must acknowledge a write. If the cache is strict,
-    ///     ``create(key:value:expires:)`` always throws, and ``set(key:value:expires:)`` throws if `expires` is nil.
-    public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {
+    ///   - options: The options of the `SessionStore`. `ttl` applies to values written without an expiry. Defaults to
+    ///     `.sessions(ttl: .hours(12))`, whose lifetime then applies only to the sessions of hummingbird-auth.
+    public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions? = nil) {
         self.init(peer, name: name, options: options, sessionKeyPrefix: Self.defaultSessionKeyPrefix)
     }
 
@@ -38,24 +39,25 @@ public struct PeerCachePersistDriver: PersistDriver {
     ///
     /// If a key starts with `sessionKeyPrefix` and its value cannot be decoded, a read returns nil. The session middleware would answer
     /// `PersistError.invalidConversion` by removing the session, although other instances of a deploy can still decode it.
-    public init(
-        _ peer: CachePeer,
-        name: String = "persist",
-        options: CacheOptions = .init(copies: 3, ackedBy: 2),
-        sessionKeyPrefix: String
-    ) {
+    public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions? = nil, sessionKeyPrefix: String) {
+        // Hummingbird's own drivers keep a value without an expiry indefinitely, and applications rely on that for other data.
+        self.otherValues = SessionStore(peer, name: name, options: options ?? .cacheOnly())
         self.store = SessionStore(peer, name: name, options: options)
         self.sessionKeyPrefix = sessionKeyPrefix
+    }
+
+    private func store(for key: String) -> SessionStore {
+        key.hasPrefix(sessionKeyPrefix) ? store : otherValues
     }
 
     /// Stores a value if the key has none. If several callers in the cluster try this concurrently, only one succeeds.
     /// - Parameters:
     ///   - key: The key to write.
     ///   - value: The value to store.
-    ///   - expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
+    ///   - expires: The time to live. If nil, the `ttl` option applies.
     /// - Throws: `PersistError.duplicate` if the key already has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
-        let wasStored = try await store.setIfAbsent(key, value, ttl: expires)
+        let wasStored = try await store(for: key).setIfAbsent(key, value, ttl: expires)
         guard wasStored else { throw PersistError.duplicate }
     }
 
@@ -72,7 +74,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         if let expires {
             try await store.set(key, value, ttl: expires)
         } else {
-            try await store.writeBack(key, value)
+            try await store(for: key).writeBack(key, value)
         }
     }
 

@@ -40,31 +40,33 @@ public struct ResponseCache: Sendable {
     ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8. Caches with different options need different names.
     ///   - bodyBytesMax: The largest body to cache, capped at the peer's value size limit. Larger bodies are streamed. Defaults to 1 MiB.
-    ///   - options: The cache's options.
+    ///   - options: The cache's options, which cannot be cache-only. By default, the cache is reloadable and has no `ttl`.
     ///   - dependsOn: The caches that the handlers read. A page is invalidated when a key that its handler has read changes.
     ///   - ignoresReloads: Whether to ignore the `Cache-Control` header of requests, so that a browser reload gets the cached page.
     public init(
         _ peer: CachePeer,
         name: String = "pages",
         bodyBytesMax: Int = 1 << 20,
-        options: CacheOptions = .init(),
+        options: CacheOptions? = nil,
         dependsOn: [any NamedCache] = [],
         ignoresReloads: Bool = false
     ) {
+        var options = options ?? .reloadableWithoutTTL
         self.peer = peer
         self.options = options
         self.ignoresReloads = ignoresReloads
         self.bodyBytesMax = max(0, min(bodyBytesMax, peer.valueBytesMax))
 
-        var options = options
+        options.purpose = .pages
+        // A page's header fields are copied on write.
+        options.sharesObjects = true
         // Disable the cache's default time to live, because each page is stored with its own.
         options.ttl = nil
         options.dependsOn += dependsOn
         if options.staleFor > .zero, options.softTimeout == nil {
             options.softTimeout = .zero
         }
-        // Peers of 0.5.0 could not invalidate a strict version, so a strict cache gets none unless the application asks for it.
-        if options.version == nil, options.quorumSizes == nil, options.obstacleToVersions(ofCache: name) == nil {
+        if options.version == nil, options.obstacleToVersions(ofCache: name) == nil {
             options.version = .build
         }
         if options.memoryMax == nil {
@@ -74,7 +76,6 @@ public struct ResponseCache: Sendable {
 
         pages = peer.cache(name, key: String.self, value: CachedResponse.self, codec: .cachedResponse, options: options)
         pages.markInternal()
-        pages.declareReloadable()
         peer.keyTypes.withLock { keyTypes in
             guard keyTypes[name] != nil else { return }
             keyTypes[name] = PageFeedKey.self

@@ -25,16 +25,19 @@ public final class RedisPort: Service, Sendable {
     public struct Database: Sendable, Hashable, ExpressibleByStringLiteral {
         /// The cache's name, 1...128 bytes of UTF-8.
         public var cache: String
-        /// The options to use if the program has not registered the cache. `ttl` applies to values that clients set without an expiry.
-        public var options: CacheOptions
+        /// The options with which the port registers the cache. `ttl` applies to values that clients set without an expiry.
+        ///
+        /// With nil, the port serves the cache that the program registers under the name. If there is none, the database is best-effort:
+        /// like a Redis server that evicts, it can lose any key.
+        public var options: CacheOptions?
 
         /// Creates a database backed by the named cache.
-        public init(cache: String, options: CacheOptions = .init()) {
+        public init(cache: String, options: CacheOptions? = nil) {
             self.cache = cache
             self.options = options
         }
 
-        /// Creates a database backed by the named cache, with default options.
+        /// Creates a database backed by the named cache, without ``options``.
         public init(stringLiteral cache: String) {
             self.init(cache: cache)
         }
@@ -94,7 +97,8 @@ public final class RedisPort: Service, Sendable {
         limits.valueLimitMessage = peer.valueLimitDescription
 
         let served = databases.map { database in
-            let cache = ByteCache(peer, database.cache, options: database.options)
+            let declared = database.options.map { ByteCache(peer, database.cache, options: $0) }
+            let cache = declared ?? ByteCache(peer, database.cache)
             return RedisServer.Database(name: database.cache, store: CacheStore(cache: cache))
         }
         server = RedisServer(databases: served, password: password, limits: limits, snapshot: { peer.snapshot() })

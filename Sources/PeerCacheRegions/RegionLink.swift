@@ -309,7 +309,7 @@ package final class RegionLink: Sendable {
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
     private func finish(_ delivery: Delivery, undelivered: Delivery?) {
         let now = now
-        let sourceLags = caches.all.map { TimeSpan($0.descriptor.options.sourceLag).roundedUpToMilliseconds }
+        let sourceLags = caches.all.map { TimeSpan($0.descriptor.options.effectiveSourceLag).roundedUpToMilliseconds }
         let sourceLag = sourceLags.max() ?? .zero
         // One acknowledged key is enough to show that the region is reachable.
         let didRespond = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount

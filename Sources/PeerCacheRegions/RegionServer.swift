@@ -97,7 +97,7 @@ package struct RegionServer: Plugin {
     /// Acknowledges an invalidation that leaves the local value in place. The replicas may still have an older value.
     private func keep(_ key: HashedKey, of cache: UntypedCache, at stamp: Stamp, reply: Reply, wasWritten: Bool) async {
         // A reloadable cache keeps no removal history, and its value can share the clock of an older one (see `Amendment`).
-        let limit: Stamp = cache.classification.isReloadable ? stamp.predecessor : stamp.replay
+        let limit: Stamp = cache.descriptor.isReloadable ? stamp.predecessor : stamp.replay
         guard await cache.owner.removeAtReplicas(key, through: limit) else {
             reply.send(.timedOut())
             return
@@ -176,7 +176,7 @@ package struct RegionServer: Plugin {
         let now = cluster.clock.tick()
         let caches = caches.byIndex
         let affected = caches.filter { crossesRegions($0.value.descriptor) }
-        let reloadable = affected.filter { $0.value.classification.isReloadable }
+        let reloadable = affected.filter { $0.value.descriptor.isReloadable }
         let cacheOnly = affected.filter { reloadable[$0.key] == nil }
         for bucket in buckets.buckets {
             store.dropStaleEntries(bucket, now: now) { reloadable[$0] == nil ? Stamp.zero : stamp }

@@ -28,16 +28,30 @@ extension ByteStore {
     /// - Throws: If there is no room for the additional eviction lists. The store is then unchanged.
     package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
         try reloadableCaches.withLock { (caches) throws(StoreError) in
-            if caches.contains(cache) {
+            if caches?.contains(cache) == true {
                 return
             }
-            let charge = caches.isEmpty ? shardCount * EvictionOrder.setCharge : 0
+            let charge = caches == nil ? shardCount * EvictionOrder.setCharge : 0
             try reserveFixed(charge)
-            caches.append(cache)
+            caches = (caches ?? []).union([cache])
             removalHistory.ignore(cache)
             for number in 0..<shardCount {
                 lockedShards[number].withLock { shard in
                     shard.order.setReloadable(cache.value, shard.entries)
+                    shard.publishAge()
+                }
+            }
+        }
+    }
+
+    /// Undoes ``setReloadable(_:)``, because a release has changed the cache's kind. This takes O(entries) if the cache was reloadable.
+    package func clearReloadable(_ cache: CacheIndex) {
+        reloadableCaches.withLock { caches in
+            guard caches?.remove(cache) != nil else { return }
+            removalHistory.stopIgnoring(cache)
+            for number in 0..<shardCount {
+                lockedShards[number].withLock { shard in
+                    shard.order.clearReloadable(cache.value, shard.entries)
                     shard.publishAge()
                 }
             }

@@ -40,7 +40,8 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     let clearCount = Atomic<Int>(0)
     /// The indices of the caches that have a quota.
     let quotas = Lock<[UInt16]>([])
-    let reloadableCaches = Lock<[CacheIndex]>([])
+    /// Used only for lookups. This is `nil` until the shards have separate eviction lists for the caches that are not reloadable.
+    let reloadableCaches = Lock<Set<CacheIndex>?>(nil)
     package let removalHistory: RemovalHistory
     private let fixedMemory: PageSource.Reservation
     private let pages: PageSource

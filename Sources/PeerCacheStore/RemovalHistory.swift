@@ -74,6 +74,10 @@ package final class RemovalHistory: Sendable {
         state.withLock { _ = $0.ignoredCaches.insert(cache) }
     }
 
+    func stopIgnoring(_ cache: CacheIndex) {
+        state.withLock { _ = $0.ignoredCaches.remove(cache) }
+    }
+
     func discardAll() {
         state.withLock { $0 = State(ignoredCaches: $0.ignoredCaches) }
     }

@@ -15,7 +15,7 @@ extension Tier {
 
     /// Returns the stamp up to which a cache's entries are invalid because of a failed start, or `nil` if that is not known yet.
     func distrustedStamp(of cache: CacheDescriptor) -> Stamp? {
-        guard cache.classification.isDeclaredReloadable else { return .zero }
+        guard cache.isReloadable else { return .zero }
         switch state.withLock({ $0.startOutcome }) {
         case .pending, .connected:
             return .zero

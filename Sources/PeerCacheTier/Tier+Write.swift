@@ -119,7 +119,7 @@ extension Tier {
     ///
     /// If the cache requires the tier, the write fails. The store then keeps the last acknowledged value, which may be the only copy.
     private func dropValue(of change: Outbox.Change, in cache: UntypedCache, key: [UInt8]) -> TierWrite? {
-        guard cache.classification.requiresTier else {
+        guard cache.descriptor.requiresTier else {
             return Self.tombstone(for: key, changedAt: change.stamp)
         }
         let bucket = BucketIndex(hash: change.hash)

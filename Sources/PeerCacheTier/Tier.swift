@@ -190,7 +190,7 @@ package final class Tier: Plugin {
 
     /// Returns the time until which an operation of this cache waits for a slow link. It has passed unless the cache requires the tier.
     func callerDeadline(for cache: CacheDescriptor?) -> MonotonicTime {
-        guard cache?.classification.requiresTier == true else { return .distantPast }
+        guard cache?.requiresTier == true else { return .distantPast }
         let now = ClusterClock.monotonicNow
         let callEnd = min(Deadline.limit, now + TimeSpan(cluster.requestTimeout))
         // A wait ends only at a tick, and a remote caller must then still get the response that says what happened.
@@ -241,7 +241,7 @@ package final class Tier: Plugin {
 
     /// Enforces timeouts, reconnects to the store if necessary, and starts any pending work. Called every 100 ms.
     package func tick() {
-        let requiringCaches = caches.all.filter { $0.classification.requiresTier }
+        let requiringCaches = caches.all.filter { $0.descriptor.requiresTier }
         let protectedCaches = Set(requiringCaches.map { $0.index })
         state.withLock { $0.outbox.protectedCaches = protectedCaches }
         recordContact()

@@ -57,7 +57,8 @@ extension Settings {
                     + "(openssl rand -hex 16) and pass it with \(displayName("redisPasswordFile")); or use 127.0.0.1"
             )
         }
-        var options = CacheOptions(ttl: try duration("ttl"), keysAreSecret: try flag("hideKeys"))
+        var options = CacheOptions.bestEffort(ttl: try duration("ttl"))
+        options.keysAreSecret = try flag("hideKeys")
         if let copies = try number("copies", Self.replicaCounts) {
             options.copies = copies
         }

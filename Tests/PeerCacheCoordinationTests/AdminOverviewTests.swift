@@ -75,10 +75,12 @@ import Testing
 
     @Test func dependenciesAndAuditsOfOtherPeersAreShown() async throws {
         try await withCluster(of: 2) { peers in
-            let prices = peers[1].cache("prices", key: Int.self, value: Int.self, options: .init(audit: .every(.seconds(1)))) { $0 }
-            let names = peers[1].cache("names", key: Int.self, value: Int.self)
-            let offers = peers[1].cache("offers", key: Int.self, value: Int.self, options: .init(dependsOn: [prices, names]))
-            _ = peers[1].cache("lists", key: Int.self, value: Int.self, options: .init(dependsOn: [offers]))
+            let prices = peers[1].cache("prices", key: Int.self, value: Int.self, options: .reloadable().with(audit: .every(.seconds(1)))) {
+                $0
+            }
+            let names = peers[1].cache("names", key: Int.self, value: Int.self, options: .reloadable())
+            let offers = peers[1].cache("offers", key: Int.self, value: Int.self, options: .reloadable().with(dependsOn: [prices, names]))
+            _ = peers[1].cache("lists", key: Int.self, value: Int.self, options: .reloadable().with(dependsOn: [offers]))
             let page = try await overview(of: peers[0])
             #expect(page.contains("lists|offers|offers|names, prices|"))
             #expect(page.contains("prices|0|0|–|"))
@@ -91,7 +93,7 @@ import Testing
         try await withCluster(of: 2) { peers in
             let isDown = Lock(false)
             let table = Lock<[(id: Int64, cache: String)]>([(1, "users"), (2, "users"), (3, "unknown")])
-            _ = peers[1].cache("users", key: Int.self, value: Int.self)
+            _ = peers[1].cache("users", key: Int.self, value: Int.self, options: .reloadable())
             let feed = peers[1].changeFeed("database") { after, _ in
                 guard !isDown.withLock({ $0 }) else { throw Outage() }
                 let rows = table.withLock { $0 }.filter { $0.id > after }
@@ -134,7 +136,7 @@ import Testing
 
     @Test func cachePageShowsTheRulesOfItsFeed() async throws {
         try await withCluster(of: 2) { peers in
-            _ = peers[1].cache("users", key: Int.self, value: Int.self)
+            _ = peers[1].cache("users", key: Int.self, value: Int.self, options: .reloadable())
             let triggers = ChangeFeed.Triggers.sqlite([
                 .key(table: "users", column: "id", cache: "users").watching(["name"]),
                 .tag(table: "roles", column: "user_id", prefix: "user:", cache: "users"),
@@ -153,7 +155,7 @@ import Testing
     @Test func feedShowsThatAFailedTriggerClearsACache() async throws {
         try await withCluster(of: 2) { peers in
             let table = ChangeTable()
-            _ = peers[1].cache("users", key: Int.self, value: Int.self)
+            _ = peers[1].cache("users", key: Int.self, value: Int.self, options: .reloadable())
             try await table.withFeeds(on: [peers[1]]) { _, _ in
                 table.insert("users", "all", "any other value")
                 try await eventually("the ordinary row is applied") { table.count == 0 }
@@ -198,7 +200,7 @@ import Testing
 
     @Test func featuresThatExceedAFrameDoNotHideTheStatus() async throws {
         try await withCluster(of: 2) { peers in
-            _ = peers[1].cache("users", key: Int.self, value: Int.self)
+            _ = peers[1].cache("users", key: Int.self, value: Int.self, options: .reloadable())
             for number in 0..<60 {
                 // JSON needs six bytes for each of these characters.
                 let name = String(repeating: "\u{1}", count: 98) + "\(number)"

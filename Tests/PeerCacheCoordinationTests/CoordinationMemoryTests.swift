@@ -5,10 +5,11 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheCoordination
+@testable import PeerCacheTestSupport
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CoordinationMemoryTests {
     private static func pages(_ peer: CachePeer) -> Cache<Int, [UInt8]> {
-        peer.cache("pages", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero))
+        peer.cache("pages", key: Int.self, value: [UInt8].self, options: .reloadable().with(nearFor: .zero))
     }
 
     /// Only the first peer uses claims and the limiter, so the others merely host their caches.

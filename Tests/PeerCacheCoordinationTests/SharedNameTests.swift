@@ -24,8 +24,16 @@ import Testing
         #expect(warnings()[0].contains(text))
     }
 
-    @Test func limiterMemoryMaxIsCompared() throws {
-        try expectOneWarning(
+    private func expectRefusal(containing text: String, first: (CachePeer) -> Void, second: (CachePeer) -> Void) async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        first(peer)
+        second(peer)
+        let error = try await expectError(.incompatibleCache) { try await peer.start() }
+        #expect(error?.message.contains(text) == true)
+    }
+
+    @Test func limiterMemoryMaxIsCompared() async throws {
+        try await expectRefusal(
             containing: "memoryMax",
             first: { peer in _ = logins(peer) },
             second: { peer in _ = peer.rateLimiter("logins", key: String.self, limit: 5, per: .minutes(1), memoryMax: .megabytes(3)) }
@@ -64,10 +72,10 @@ import Testing
         )
     }
 
-    @Test func cacheBatchSizeIsCompared() throws {
+    @Test func cacheBatchSizeIsCompared() async throws {
         func register(on peer: CachePeer, batch: Int) {
             _ = peer.cache("users", key: Int.self, value: String.self, codec: .utf8, batch: batch) { _ in [:] }
         }
-        try expectOneWarning(containing: "batch", first: { register(on: $0, batch: 10) }, second: { register(on: $0, batch: 20) })
+        try await expectRefusal(containing: "batch", first: { register(on: $0, batch: 10) }, second: { register(on: $0, batch: 20) })
     }
 }

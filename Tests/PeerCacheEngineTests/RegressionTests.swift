@@ -16,7 +16,9 @@ import PeerCacheTestTraits
     /// queue, because an overflow closes the connection.
     @Test func manyLargeValuesAtOnceDoNotCloseTheConnection() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(256) }) { peers in
-            let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero)) }
+            let caches = peers.map {
+                $0.cache("large", key: Int.self, value: [UInt8].self, options: .reloadable().with(copies: 1, nearFor: .zero))
+            }
             let value = [UInt8](repeating: 7, count: 512 * 1024)
             for id in 0..<64 {
                 try await caches[0].set(id, value)
@@ -34,7 +36,7 @@ import PeerCacheTestTraits
     @Test func manyLongKeysAreSplitAcrossRequests() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map {
-                $0.cache("urls", key: String.self, value: String.self, options: .init(nearFor: .zero)) { "v\($0.count)" }
+                $0.cache("urls", key: String.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { "v\($0.count)" }
             }
             let keys = (0..<1500).map { "https://example.org/" + String(repeating: "x", count: 900) + "\($0)" }
             // Wait for the new cache's takeovers before reading the error counters. On a busy machine, a takeover request may time out, and
@@ -50,7 +52,7 @@ import PeerCacheTestTraits
     /// Cancelling a removal must not cancel its replication. Otherwise, the replica would keep the old value, and would serve that value
     /// after becoming the owner.
     @Test func cancelledRemovalIsStillReplicated() async throws {
-        let options = CacheOptions(nearFor: .zero)
+        let options = CacheOptions.reloadable().with(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
             try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { second in
@@ -84,8 +86,8 @@ import PeerCacheTestTraits
     /// that peer would repeatedly fetch its slots again, including the entries of all other caches.
     @Test func peerWithoutTheCacheIsNotMarkedOutOfSync() async throws {
         try await withCluster(of: 2) { peers in
-            let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
-            let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            let new = peers[0].cache("new", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
+            let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .cacheOnly().with(nearFor: .zero))
             let cluster = peers[0].cluster
             let hash = new.untyped.descriptor.hash
             let key = try #require((0..<100).first { cluster.table.routing.owner(hash($0.keyBytes)) == cluster.me })
@@ -135,7 +137,7 @@ import PeerCacheTestTraits
     /// If the peer started alone after a discovery failure, its removals would not reach the cluster. The removed values would reappear
     /// once the peer joined.
     @Test func peerDoesNotStartAloneWhenDiscoveryFails() async throws {
-        let options = CacheOptions(nearFor: .zero)
+        let options = CacheOptions.reloadable().with(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
             for id in 0..<40 {
@@ -161,7 +163,7 @@ import PeerCacheTestTraits
 
     /// A new peer must not store writes before it has found the cluster. Such writes would never reach the other peers and would be lost.
     @Test func writesDuringDiscoveryReachTheCluster() async throws {
-        let options = CacheOptions(nearFor: .zero)
+        let options = CacheOptions.reloadable().with(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
             for id in 0..<40 {
@@ -187,10 +189,10 @@ import PeerCacheTestTraits
     @Test func peerDoesNotActAsOwnerDuringDiscovery() async throws {
         let discovery = SlowDiscovery(address: "\(ClosedPorts.first)", delay: .seconds(60))
         try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { newcomer in
-            _ = newcomer.cache("c", key: Int.self, value: String.self)
+            _ = newcomer.cache("c", key: Int.self, value: String.self, options: .reloadable())
             let address = try #require(newcomer.address)
             let caller = try CachePeer(configuration: testConfiguration(seeds: [address]) { $0.role = .observer })
-            let cache = caller.cache("c", key: Int.self, value: String.self)
+            let cache = caller.cache("c", key: Int.self, value: String.self, options: .reloadable())
             let run = Task { try await caller.run() }
             defer { run.cancel() }
             try await eventually("the caller knows the new peer") { caller.snapshot().members.count == 1 }
@@ -237,7 +239,7 @@ import PeerCacheTestTraits
             }
         )
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(nearFor: .zero)
+            let options = CacheOptions.reloadable().with(nearFor: .zero)
             let before = peers[0].cache("c", key: Int.self, value: String.self, codec: old, options: options) { "row \($0)" }
             let after = peers[1].cache("c", key: Int.self, value: String.self, codec: new, options: options) { "row \($0)" }
             for id in 0..<20 {

@@ -20,7 +20,7 @@ import Testing
     private func makeSite(serving response: Response, ttl: Duration?) throws -> Site {
         let peer = try CachePeer.alone(clock: ManualClock()) { $0.logger = log.logger }
         let router = Router()
-        router.add(middleware: ResponseCacheMiddleware(ResponseCache(peer, bodyBytesMax: 4, options: .init(ttl: ttl))))
+        router.add(middleware: ResponseCacheMiddleware(ResponseCache(peer, bodyBytesMax: 4, options: ttl.map(CacheOptions.reloadable))))
         router.get("**") { _, _ in response }
         return Site(router)
     }

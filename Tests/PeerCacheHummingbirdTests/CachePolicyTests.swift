@@ -9,6 +9,8 @@ import Testing
 @testable import PeerCacheHummingbird
 import PeerCacheTestTraits
 
+@testable import PeerCacheTestSupport
+
 /// Tests which responses may be cached, for which clients and for how long.
 @Suite(.parallel) struct CachePolicyTests {
     private func parsePolicy(
@@ -28,7 +30,9 @@ import PeerCacheTestTraits
                 )
             )
         )
-        return try? CachePolicy(Response(status: status, headers: fields), to: visit, .init(ttl: ttl, staleFor: .seconds(100)))
+        var options = CacheOptions.reloadable().with(staleFor: .seconds(100))
+        options.ttl = ttl
+        return try? CachePolicy(Response(status: status, headers: fields), to: visit, options)
     }
 
     @Test(arguments: [

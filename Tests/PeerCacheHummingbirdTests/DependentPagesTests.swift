@@ -8,6 +8,7 @@ import PeerCacheTestTraits
 import Testing
 
 @testable import PeerCacheHummingbird
+@testable import PeerCacheTestSupport
 
 /// Tests cached responses that are invalidated with the cached values that their handlers have read.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DependentPagesTests {
@@ -50,8 +51,9 @@ import Testing
     @Test func variantOutlastsItsExpiredInputButNotAnInvalidation() async throws {
         let isDown = Lock(false)
         try await withPeers { peers in
-            let products = peers[0].cache("products", key: Int.self, value: String.self, options: .init(ttl: .seconds(2))) { _ in "a" }
-            let pages = ResponseCache(peers[0], options: .init(staleFor: .seconds(600)), dependsOn: [products])
+            let products = peers[0].cache("products", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(2))) { _ in "a"
+            }
+            let pages = ResponseCache(peers[0], options: .reloadable().with(staleFor: .seconds(600)), dependsOn: [products])
             let router = Router()
             router.add(middleware: ResponseCacheMiddleware(pages))
             router.get("page") { _, _ in
@@ -76,10 +78,14 @@ import Testing
     @Test func stalePageThatReplacesAnErrorIsStillRemovedWithItsProduct() async throws {
         let isDown = Lock(false)
         try await withPeers { peers in
-            let products = peers[0].cache("products", key: Int.self, value: String.self, options: .init(ttl: .seconds(600))) { _ in "a" }
+            let products = peers[0].cache("products", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(600))) { _ in
+                "a"
+            }
             let router = Router()
             router.add(
-                middleware: ResponseCacheMiddleware(ResponseCache(peers[0], options: .init(staleFor: .seconds(600)), dependsOn: [products]))
+                middleware: ResponseCacheMiddleware(
+                    ResponseCache(peers[0], options: .reloadable().with(staleFor: .seconds(600)), dependsOn: [products])
+                )
             )
             router.get("page") { _, _ in
                 if isDown.withLock({ $0 }) {

@@ -44,7 +44,7 @@ import Testing
 
     @Test func eachReleaseServesItsOwnPagesAndRemovesThoseOfBoth() async throws {
         try await withTestCluster(2, configure: { $0.release = $0.identity.name }) { cluster in
-            let caches = cluster.peers.map { ResponseCache($0, options: .init(nearFor: .zero)) }
+            let caches = cluster.peers.map { ResponseCache($0, options: .reloadable().with(nearFor: .zero)) }
             try await cluster.settle()
             for generated in ["1", "2"] {
                 #expect(try await versions(in: caches[0], generating: "old \(generated)") == ["old 1"])

@@ -32,6 +32,14 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func sessionWithoutAnExpiryLastsTwelveHours() async throws {
+        try await withDrivers { first, second in
+            try await first.set(key: "hbs.id", value: 1)
+            let ttl = try #require(try await second.getWithTTL(key: "hbs.id", as: Int.self)?.ttl)
+            #expect(abs(ttl / .hours(12) - 1) < 0.01)
+        }
+    }
+
     @Test func onlyOneConcurrentCreateSucceeds() async throws {
         try await withDrivers { first, second in
             for key in (0..<10).map({ "key \($0)" }) {

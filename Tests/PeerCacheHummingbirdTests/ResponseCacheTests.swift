@@ -11,6 +11,8 @@ import Testing
 @testable import PeerCacheHummingbird
 import PeerCacheTestTraits
 
+@testable import PeerCacheTestSupport
+
 /// Tests the shared response cache. Each simulated instance is a router with the middleware and its own peer.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct ResponseCacheTests {
     private typealias Handler = @Sendable (Request, BasicRequestContext) async throws -> Response
@@ -19,7 +21,7 @@ import PeerCacheTestTraits
     private func withSites(
         _ count: Int = 1,
         bodyBytesMax: Int = 1 << 20,
-        _ options: CacheOptions = .init(),
+        _ options: CacheOptions = .reloadable(),
         _ handler: @escaping Handler,
         _ body: ([Site], [ResponseCache]) async throws -> Void
     ) async throws {
@@ -97,7 +99,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [nil, "max-age=1000"]) func ttlJitterSpreadsTheExpiryOfPages(control: String?) async throws {
-        try await withSites(1, .init(ttl: .seconds(1000), ttlJitter: 0.5)) { _, _ in
+        try await withSites(1, .reloadable(ttl: .seconds(1000)).with(ttlJitter: 0.5)) { _, _ in
             Self.response("page", control)
         } _: { sites, caches in
             var lifetimes: [Duration] = []
@@ -115,7 +117,12 @@ import PeerCacheTestTraits
 
     @Test func handlersOfCachedPagesBypassTheNearCache() async throws {
         try await withPeers { peers in
-            let products = peers[0].cache("products", key: Int.self, value: String.self, options: .init(nearFor: .seconds(600)))
+            let products = peers[0].cache(
+                "products",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(nearFor: .seconds(600))
+            )
             try await products.set(1, "chair")
             let router = Router()
             router.add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
@@ -295,7 +302,7 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withPeers { peers in
             // A request that waited for its own load would hang for half of this timeout.
-            let cache = ResponseCache(peers[0], options: .init(loadTimeout: .seconds(600)))
+            let cache = ResponseCache(peers[0], options: .reloadable().with(loadTimeout: .seconds(600)))
             let router = Router()
             router.add(middleware: ResponseCacheMiddleware(cache))
             let group = router.group("products").add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
@@ -312,7 +319,7 @@ import PeerCacheTestTraits
     @Test func requestsForUncacheableURLsRunConcurrently() async throws {
         struct Broken: Error {}
         let gate = Gate()
-        try await withSites(2, .init(loadTimeout: .milliseconds(200))) { request, _ in
+        try await withSites(2, .reloadable().with(loadTimeout: .milliseconds(200))) { request, _ in
             let call = try await gate.pass()
             if request.uri.path == "/broken" {
                 throw Broken()
@@ -418,7 +425,7 @@ import PeerCacheTestTraits
         let gate = Gate()
         let cookie: HTTPFields = [.cookie: "user=1"]
         let credentials: HTTPFields = [.authorization: "Bearer 1"]
-        try await withSites(1, .init(ttl: .seconds(60))) { request, _ in
+        try await withSites(1, .reloadable(ttl: .seconds(60))) { request, _ in
             let call = "\(try await gate.pass())"
             return switch request.uri.path {
             case "/private":
@@ -563,7 +570,7 @@ import PeerCacheTestTraits
 
     @Test func stalePageIsServedWhileRevalidating() async throws {
         let gate = Gate()
-        try await withSites(2, .init(ttl: .milliseconds(200), staleFor: .seconds(60))) { request, _ in
+        try await withSites(2, .reloadable(ttl: .milliseconds(200)).with(staleFor: .seconds(60))) { request, _ in
             Self.response("\(try await gate.pass())", request.uri.path == "/strict" ? "max-age=1, must-revalidate" : nil)
         } _: { sites, _ in
             #expect(try await sites[0].send("/p").body == "1")
@@ -607,7 +614,7 @@ import PeerCacheTestTraits
         struct Broken: Error {}
         let state = Lock(0)
         let gate = Gate()
-        try await withSites(1, .init(ttl: .milliseconds(100), staleFor: .seconds(60), absentFor: .seconds(60))) { _, _ in
+        try await withSites(1, .reloadable(ttl: .milliseconds(100)).with(staleFor: .seconds(60))) { _, _ in
             try await gate.pass()
             switch state.withLock({ $0 }) {
             case 0:
@@ -647,6 +654,13 @@ import PeerCacheTestTraits
             state.withLock { $0 = 0 }
             #expect(try await sites[0].send("/p").body == "page")
         }
+    }
+
+    @Test(arguments: [CacheOptions.cacheOnly(), .reloadable().with(absentFor: .seconds(1)), .reloadable().with(refreshAt: 0.5)])
+    func startRefusesOptionsThatDoNotApplyToPages(options: CacheOptions) async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        _ = ResponseCache(peer, options: options)
+        try await expectError(.invalidConfiguration) { try await peer.start() }
     }
 
     /// The site must keep working while its cache is unavailable.

@@ -18,7 +18,7 @@ import PeerCacheTestTraits
         let cache: ByteCache
 
         init(_ peer: CachePeer) {
-            cache = ByteCache(peer, "persist", options: .init(copies: 3, ackedBy: 2))
+            cache = ByteCache(peer, "persist")
         }
 
         func set(_ key: String, _ value: String, expires: Duration? = .seconds(600)) async throws {

@@ -46,7 +46,7 @@ import Testing
         let price = Lock(1)
         let register = { @Sendable (peer: CachePeer) in
             let isNew = isNewRelease.withLock { $0 }
-            let options = isNew ? CacheOptions.reloadable(ttl: .minutes(5)) : CacheOptions()
+            let options = CacheOptions.reloadable(ttl: isNew ? .minutes(5) : .hours(24))
             var versioned = options
             versioned.version = isNew ? 2 : nil
             return (

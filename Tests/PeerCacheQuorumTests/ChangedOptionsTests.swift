@@ -6,6 +6,7 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
 
 /// Tests a strict cache whose name some peers know with other `copies`, `readFrom` or `ackedBy`.
 @Suite(.simulated, .timeLimit(.minutes(5))) struct ChangedOptionsTests {
@@ -15,7 +16,7 @@ import Testing
     }
 
     private static let keys = Array(0..<40)
-    private static let fast = CacheOptions(copies: 1)
+    private static let fast = CacheOptions.reloadable().with(copies: 1)
 
     private let release = Release()
 
@@ -96,7 +97,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [CacheOptions(copies: 1), CacheOptions(copies: 3, readFrom: 3, ackedBy: 2)])
+    @Test(arguments: [CacheOptions.reloadable().with(copies: 1), CacheOptions.strict(copies: 3, readFrom: 3, ackedBy: 2)])
     func writesSurviveWhileOnlyPeersWithOtherOptionsHaveThem(otherOptions: CacheOptions) async throws {
         let largeKey = 100
         let taggedKey = 101

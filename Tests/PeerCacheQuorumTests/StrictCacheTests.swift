@@ -22,7 +22,7 @@ import PeerCacheTestTraits
         }
     }
 
-    private let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+    private let options = CacheOptions.strict
 
     private func cache(_ peer: CachePeer, _ source: Source? = nil) -> Cache<Int, String> {
         guard let source else {

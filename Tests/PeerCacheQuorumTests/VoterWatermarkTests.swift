@@ -6,6 +6,7 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
 
 /// A voter's watermark for a strict cache must cover every write of that cache that the voter has dropped, and no other cache's evictions.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct VoterWatermarkTests {
@@ -21,7 +22,7 @@ import Testing
     }
 
     private static func products(_ peer: CachePeer) -> Cache<Int, [UInt8]> {
-        peer.cache("products", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero)) { _ in page }
+        peer.cache("products", key: Int.self, value: [UInt8].self, options: .reloadable().with(nearFor: .zero)) { _ in page }
     }
 
     /// Starts three voters. None of them has registered `grants`.

@@ -51,7 +51,7 @@ import PeerCacheTestTraits
 
     /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
     private func withScriptedOwner(
-        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true),
+        options: CacheOptions = .cacheOnly().with(copies: 1, nearFor: .zero),
         group: any EventLoopGroup = testEventLoopGroup(),
         answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
         _ body: (CachePeer, Cache<Int, Int>, ScriptedPeer) async throws -> Void
@@ -198,12 +198,12 @@ import PeerCacheTestTraits
         }
     }
 
-    /// With `ackedBy: 2`, the keys are written individually. The test writes one more key than the concurrency limit allows, so the last
+    /// In a cache-only cache, the keys are written individually. The test writes one more key than the concurrency limit allows, so the last
     /// write cannot start until an earlier write has finished.
     @Test func individualWritesOfSetManyShareOneDeadline() async throws {
         let width = LoadLimiter.maxConcurrency
         let received = Lock(0)
-        try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in
+        try await withScriptedOwner(options: .cacheOnly()) { request, connection, peer in
             guard request.kind == .set else { return false }
             let isEarly = received.withLock { exchange(&$0, with: $0 + 1) } < width
             Self.respond(isEarly ? .ok : .notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(isEarly ? 700 : 200))

@@ -25,7 +25,9 @@ import PeerCacheTestTraits
             )
             let id = second.id
             group.addTask { try await second.run() }
-            let caches = [first, second].map { $0.cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600))) }
+            let caches = [first, second].map {
+                $0.cache("c", key: String.self, value: String.self, options: .reloadable(ttl: .seconds(600)))
+            }
             try await caches[1].set("old", "alone")
             try await caches[1].removeAll()
             source.found(try #require(first.address))

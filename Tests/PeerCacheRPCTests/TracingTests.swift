@@ -24,7 +24,8 @@ import PeerCacheTestTraits
         let tracer = Self.tracer
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
-                peer.cache("traced", key: Int.self, value: String.self, options: .init(nearFor: .zero, loadsOn: loadsOn)) { id in
+                peer.cache("traced", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero, loadsOn: loadsOn)) {
+                    id in
                     withSpan("query") { _ in "row \(id)" }
                 }
             }

@@ -89,7 +89,7 @@ import PeerCacheTestTraits
     }
 
     private func withRegions(
-        _ options: CacheOptions = CacheOptions(),
+        _ options: CacheOptions = .reloadable(),
         isolationTimeout: Duration = .zero,
         versions: [String: [CacheOptions.Version?]] = [:],
         _ body: (Regions) async throws -> Void
@@ -126,7 +126,10 @@ import PeerCacheTestTraits
     @Test(arguments: [[nil, nil], [1, 2], [nil, 3]] as [[CacheOptions.Version?]])
     func changesReachVersionsThatOnlyOneRegionKnows(usVersions: [CacheOptions.Version?]) async throws {
         let keys = 0..<12
-        try await withRegions(CacheOptions(nearFor: .zero, sourceLag: .zero), versions: ["eu": [4, 5], "us": usVersions]) { regions in
+        try await withRegions(
+            CacheOptions.reloadable().with(nearFor: .zero, sourceLag: .zero),
+            versions: ["eu": [4, 5], "us": usVersions]
+        ) { regions in
             for (source, target) in [(regions.eu, regions.us), (regions.us, regions.eu)] {
                 let writer = regions.caches(source)[0]
                 func expectChange(to value: String, by change: () async throws -> Void) async throws {
@@ -150,12 +153,13 @@ import PeerCacheTestTraits
     }
 
     @Test func queuedInvalidationOutlastsItsVersion() async throws {
-        try await withRegions(CacheOptions(nearFor: .zero, sourceLag: .zero), versions: ["eu": [4, 4], "us": [1, 1]]) { regions in
+        try await withRegions(CacheOptions.reloadable().with(nearFor: .zero, sourceLag: .zero), versions: ["eu": [4, 4], "us": [1, 1]]) {
+            regions in
             regions.rows.write("old", to: 0..<1)
             try await regions.expect(regions.us, 0..<1, "old")
             let peer = regions.eu.peers[0]
             let name = CacheName.version(3, of: "c")
-            let retired = peer.register(name, options: CacheOptions(), types: .hosted(fingerprint: 1, isVersioned: false), loader: nil)
+            let retired = peer.register(name, options: .reloadable(), types: .hosted(fingerprint: 1, isVersioned: false), loader: nil)
             try await eventually("the version is retired") { peer.engine.caches[name] == nil }
 
             regions.rows.write("new", to: 0..<1)
@@ -168,7 +172,7 @@ import PeerCacheTestTraits
     }
 
     @Test func onlyJournalReplaysCrossRegions() async throws {
-        try await withRegions(CacheOptions(sourceLag: .zero)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(sourceLag: .zero)) { regions in
             regions.rows.write("cached", to: 0..<2)
             try await regions.expect(regions.eu, 0..<2, "cached")
             try await regions.expect(regions.us, 0..<2, "cached")
@@ -193,10 +197,15 @@ import PeerCacheTestTraits
     }
 
     @Test func changeRemovesDerivedValuesInTheOtherRegion() async throws {
-        try await withRegions(CacheOptions(sourceLag: .zero)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(sourceLag: .zero)) { regions in
             let writer = regions.caches(regions.eu)[0]
             let input = regions.caches(regions.us)[0]
-            let pages = regions.us.peers[0].cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [input]))
+            let pages = regions.us.peers[0].cache(
+                "pages",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [input])
+            )
             try await regions.us.settle()
             for version in ["first", "invalidated", "cleared"] {
                 regions.rows.write(version, to: 0..<10)
@@ -234,7 +243,7 @@ import PeerCacheTestTraits
     }
 
     @Test func writeInvalidatesTheKeyInTheOtherRegion() async throws {
-        try await withRegions(CacheOptions(nearFor: .zero)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(nearFor: .zero)) { regions in
             let eu = regions.caches(regions.eu)
             let us = regions.caches(regions.us)
             let rows = regions.rows
@@ -286,7 +295,7 @@ import PeerCacheTestTraits
             return plan
         }
         try await withRegions { regions in
-            let options = CacheOptions(nearFor: .zero)
+            let options = CacheOptions.reloadable().with(nearFor: .zero)
             let eu = regions.eu.peers.map { $0.cache("plans", key: Int.self, value: String.self, codec: oldCodec, options: options) }
             let us = regions.us.peers.map { $0.cache("plans", key: Int.self, value: String.self, codec: .utf8, options: options) }
             for key in 0..<12 {
@@ -409,7 +418,7 @@ import PeerCacheTestTraits
     }
 
     @Test func receivedValuesSurviveTheCrashOfTheirOwner() async throws {
-        try await withRegions(CacheOptions(acrossRegions: .values)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(acrossRegions: .values)) { regions in
             try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
             for key in 0..<20 {
                 try await regions.caches(regions.eu)[0].set(key, "written")
@@ -424,7 +433,7 @@ import PeerCacheTestTraits
     /// Once the isolation timeout has passed, the cut-off owner holds a lease again, as a separate cluster.
     @Test(arguments: [Duration.seconds(15), .seconds(50)])
     func cutOffOwnerDoesNotSendASupersededValue(outage: Duration) async throws {
-        try await withRegions(CacheOptions(acrossRegions: .values), isolationTimeout: .seconds(30)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(acrossRegions: .values), isolationTimeout: .seconds(30)) { regions in
             try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
             // In a cluster of two, the peer with the lower ID keeps its lease.
             let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
@@ -450,7 +459,7 @@ import PeerCacheTestTraits
         try await withRegions(isolationTimeout: .seconds(10)) { regions in
             // In a cluster of two, the peer with the lower ID keeps its lease.
             let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
-            let options = CacheOptions(acrossRegions: .values)
+            let options = CacheOptions.cacheOnly().with(acrossRegions: .values)
             let caches = (peers + regions.us.peers).map { $0.cache("values", key: Int.self, value: String.self, options: options) }
             let majority = caches[0]
             let minority = caches[1]
@@ -509,7 +518,7 @@ import PeerCacheTestTraits
     /// A merge adds a minority's value if the majority has no entry for its key.
     @Test func bucketInvalidationLeavesTombstonesForCacheOnlyValues() async throws {
         try await withRegions { regions in
-            let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
+            let options = CacheOptions.cacheOnly().with(nearFor: .zero)
             let caches = regions.eu.peers.map { $0.cache("written", key: Int.self, value: String.self, options: options) }
             try await regions.eu.settle()
             try await caches[0].set(1, "invalidated")
@@ -551,7 +560,7 @@ import PeerCacheTestTraits
     }
 
     @Test func nearEntryFromALaggingDatabaseEndsWithTheLag() async throws {
-        try await withRegions(CacheOptions(sourceLag: .seconds(2))) { regions in
+        try await withRegions(CacheOptions.reloadable().with(sourceLag: .seconds(2))) { regions in
             let cache = regions.caches(regions.us)[0]
             regions.rows.write("old", to: 0..<20)
             for key in 0..<5 {
@@ -573,7 +582,7 @@ import PeerCacheTestTraits
     }
 
     @Test func valuesAreReplicatedAcrossRegions() async throws {
-        try await withRegions(CacheOptions(ttl: .seconds(600), nearFor: .zero, acrossRegions: .values)) { regions in
+        try await withRegions(CacheOptions.reloadable(ttl: .seconds(600)).with(nearFor: .zero, acrossRegions: .values)) { regions in
             let eu = regions.caches(regions.eu)
             let us = regions.caches(regions.us)
             // Wait until the clusters are 30 seconds old. Until then, an owner cannot know whether other peers have written to its keys.
@@ -620,12 +629,12 @@ import PeerCacheTestTraits
                 $0.otherRegions = ["us": somewhere, "asia": somewhere]
             }
         )
-        let cache = peer.cache("c", key: Int.self, value: String.self, options: CacheOptions(acrossRegions: .values))
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(acrossRegions: .values))
         await #expect { try await cache.get(1) } throws: { "\($0)".contains("use .removals") }
     }
 
     @Test func cacheCanOptOutOfCrossRegionInvalidation() async throws {
-        try await withRegions(CacheOptions(acrossRegions: .nothing)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(acrossRegions: .nothing)) { regions in
             let eu = regions.caches(regions.eu)
             let us = regions.caches(regions.us)
             try await us[0].set(1, "us")

@@ -19,7 +19,7 @@ import Testing
 
     @Test func valuesAndRemovalsAreRead() async throws {
         try await withPeer { peer async throws in
-            let cache = peer.cache("c", key: String.self, value: String.self)
+            let cache = peer.cache("c", key: String.self, value: String.self, options: .cacheOnly())
             #expect(try await cache.get("one") == "first")
             #expect(try await cache.get("gone") == nil)
         }

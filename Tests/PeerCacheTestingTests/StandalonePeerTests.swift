@@ -18,7 +18,7 @@ import PeerCacheTestTraits
             "users",
             key: Int.self,
             value: String.self,
-            options: .init(ttl: .seconds(60))
+            options: .reloadable(ttl: .seconds(60))
         )
         try await users.set(1, "Ada")
         try await users.set(2, "Grace", ttl: .seconds(3600))
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
             "prices",
             key: String.self,
             value: Int.self,
-            options: .init(ttl: .seconds(60), staleFor: .seconds(600), absentFor: .seconds(5))
+            options: .reloadable(ttl: .seconds(60)).with(staleFor: .seconds(600), absentFor: .seconds(5))
         ) { name in
             guard isOnline.withLock(\.self) else { throw Offline() }
             return name == "lamp" ? 20 : nil
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
     /// Code under test may run the peer, as it does in production.
     @Test func peerCanBeRunAndShutDown() async throws {
         let peer = try CachePeer.alone()
-        let cache = peer.cache("c", key: Int.self, value: String.self)
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
         try await cache.set(1, "before")
         try await withGracefulShutdown(peer) {
             try await eventually("the peer is running") {
@@ -125,7 +125,7 @@ import PeerCacheTestTraits
             "stock",
             key: Int.self,
             value: Int.self,
-            options: .init(copies: 3, readFrom: 2, ackedBy: 2)
+            options: .strict
         )
         try await stock.set(1, 5)
         try await stock.expect(1, 5)
@@ -134,7 +134,7 @@ import PeerCacheTestTraits
 
     @Test func invalidSettingsThrow() async throws {
         try await expectError(.invalidConfiguration) { _ = try CachePeer.alone { $0.memory = .megabytes(1) } }
-        let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self, options: .init(copies: 9))
+        let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self, options: .reloadable().with(copies: 9))
         try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
     }
 
@@ -147,7 +147,7 @@ import PeerCacheTestTraits
                 "c",
                 key: Int.self,
                 value: Int.self,
-                options: .init(loadTimeout: .milliseconds(20))
+                options: .reloadable().with(loadTimeout: .milliseconds(20))
             ) { key in
                 if key == 0 {
                     try await Task.sleep(for: .seconds(3600))

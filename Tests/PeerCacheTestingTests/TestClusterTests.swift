@@ -8,7 +8,7 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(3))) struct TestClusterTests {
     /// Registers a cache whose `set` returns once two replicas have the value.
     @Sendable private static func cache(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(600), copies: 3, ackedBy: 2))
+        peer.cache("c", key: Int.self, value: String.self, options: .cacheOnly(ttl: .seconds(600)))
     }
 
     private func withCluster(of count: Int, _ body: (TestCluster) async throws -> Void) async throws {

@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct BadInputTests {
     @Test func keysAboveTheLengthLimitAreRejected() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("c", key: String.self, value: String.self) }
+            let caches = peers.map { $0.cache("c", key: String.self, value: String.self, options: .reloadable()) }
             let longest = String(repeating: "k", count: 1024)
             try await caches[0].set(longest, "v")
             try await caches[1].expect(longest, "v")
@@ -29,9 +29,9 @@ import PeerCacheTestTraits
     @Test func exceedingTheCacheLimitSuggestsARemedy() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         for number in 0..<4096 {
-            _ = peer.cache("tenant \(number)", key: Int.self, value: String.self)
+            _ = peer.cache("tenant \(number)", key: Int.self, value: String.self, options: .reloadable())
         }
-        let cache = peer.cache("one more", key: Int.self, value: String.self)
+        let cache = peer.cache("one more", key: Int.self, value: String.self, options: .reloadable())
         let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
         let text = error.map { "\($0)" } ?? ""
         #expect(text.contains("put the tenant into the key"))
@@ -124,9 +124,9 @@ import PeerCacheTestTraits
 
     @Test func sameNameWithDifferentTypesIsIncompatible() async throws {
         try await withCluster(of: 2) { peers in
-            let texts = peers[0].cache("c", key: Int.self, value: String.self)
-            let local = peers[0].cache("c", key: Int.self, value: Int.self)
-            let remote = peers[1].cache("c", key: Int.self, value: Int.self)
+            let texts = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
+            let local = peers[0].cache("c", key: Int.self, value: Int.self, options: .reloadable())
+            let remote = peers[1].cache("c", key: Int.self, value: Int.self, options: .reloadable())
             for id in 0..<50 {
                 try? await texts.set(id, "text")
             }
@@ -165,7 +165,7 @@ import PeerCacheTestTraits
         )
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
-                peer.cache("c", key: Int.self, value: String.self, codec: codec, options: .init(nearFor: .zero)) { id in
+                peer.cache("c", key: Int.self, value: String.self, codec: codec, options: .reloadable().with(nearFor: .zero)) { id in
                     loads.withLock { $0 += 1 }
                     return "loaded \(id)"
                 }
@@ -189,7 +189,7 @@ import PeerCacheTestTraits
         let loads = Lock(0)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
-                peer.cache("c", key: Int.self, value: String.self, options: .init(loadsOn: loadsOn)) { (_: Int) -> String? in
+                peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(loadsOn: loadsOn)) { (_: Int) -> String? in
                     loads.withLock { $0 += 1 }
                     throw NoDatabase()
                 }
@@ -220,7 +220,7 @@ import PeerCacheTestTraits
     func cancellationErrorFromLoaderIsAnOrdinaryFailure(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map {
-                $0.cache("c", key: Int.self, value: String.self, options: .init(loadsOn: loadsOn)) { (_: Int) -> String? in
+                $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(loadsOn: loadsOn)) { (_: Int) -> String? in
                     throw CancellationError()
                 }
             }
@@ -271,7 +271,7 @@ import PeerCacheTestTraits
         let clock = ManualClock()
         let size = Lock(10)
         let peer = try CachePeer.alone(clock: clock) { $0.limits.valueBytesMax = 1_000 }
-        let options = CacheOptions(ttl: .seconds(60), nearFor: .zero, staleFor: .seconds(86_400), softTimeout: softTimeout)
+        let options = CacheOptions.reloadable(ttl: .seconds(60)).with(nearFor: .zero, staleFor: .seconds(86_400), softTimeout: softTimeout)
         let cache = peer.cache("reports", key: Int.self, value: [UInt8].self, options: options) { _ in
             [UInt8](repeating: 7, count: size.withLock(\.self))
         }
@@ -288,7 +288,7 @@ import PeerCacheTestTraits
     @Test func oversizedSetRemovesThePreviousValue() async throws {
         let long = String(repeating: "x", count: 2_000)
         try await withCluster(of: 2, configure: { $0.limits.valueBytesMax = 1_000 }) { peers in
-            let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self, options: .reloadable()) }
             for key in 0..<6 {
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].set(key, long) }
@@ -304,7 +304,13 @@ import PeerCacheTestTraits
             try await expectError(.valueTooLarge) { try await bytes.set(1.keyBytes, ByteBuffer(string: long), ttl: nil) }
             #expect(try await bytes.get(1.keyBytes) == nil)
             // The cached value survives if its version is higher than that of the rejected value.
-            let rows = peers[0].cache("rows", key: Int.self, value: String.self, codec: .utf8.versioned { UInt64($0.prefix(1)) ?? 0 })
+            let rows = peers[0].cache(
+                "rows",
+                key: Int.self,
+                value: String.self,
+                codec: .utf8.versioned { UInt64($0.prefix(1)) ?? 0 },
+                options: .reloadable()
+            )
             for (version, isRetained) in [(4, true), (6, false)] {
                 try await rows.set(1, "5")
                 try await expectError(.valueTooLarge) { try await rows.set(1, "\(version)\(long)") }
@@ -316,9 +322,11 @@ import PeerCacheTestTraits
     /// Swift compares the two names as equal, but other peers treat them as different names.
     @Test func canonicallyEquivalentCacheNamesAreNotConfused() async throws {
         let peer = try CachePeer.alone()
-        try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self).set(1, 1)
-        try await expectError(.incompatibleCache) { _ = try await peer.cache("cafe\u{301}", key: Int.self, value: Int.self).get(1) }
-        try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self).expect(1, 1)
+        try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self, options: .reloadable()).set(1, 1)
+        try await expectError(.incompatibleCache) {
+            _ = try await peer.cache("cafe\u{301}", key: Int.self, value: Int.self, options: .reloadable()).get(1)
+        }
+        try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self, options: .reloadable()).expect(1, 1)
     }
 
     @Test func getThrowsNotRunningIfRunWasNeverCalled() async throws {
@@ -330,7 +338,7 @@ import PeerCacheTestTraits
 
     @Test func extremeTTLsAreAccepted() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             let ttls: [Duration] = [.zero, .seconds(-5), .seconds(Int64.min), .nanoseconds(1)]
             for (id, ttl) in ttls.enumerated() {
                 try await caches[0].set(id, "old")

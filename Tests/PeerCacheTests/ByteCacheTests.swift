@@ -23,7 +23,7 @@ import PeerCacheTestTraits
                 $0.requestTimeout = .seconds(30)
             }
         ) { peer in
-            _ = peer.cache("c", key: String.self, value: String.self)
+            _ = peer.cache("c", key: String.self, value: String.self, options: .reloadable())
             let closes = Lock(false)
             let answer: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .validate, closes.withLock({ $0 }) else { return false }
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
 
     @Test func byteCacheSharesEntriesWithTheTypedCache() async throws {
         try await withCluster(of: 3) { peers in
-            let texts = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600)))
+            let texts = peers[0].cache("c", key: String.self, value: String.self, options: .reloadable(ttl: .seconds(600)))
             let plain = peers.map { ByteCache($0, "c") }
             #expect(plain[0].cache === texts.untyped)
             for id in 0..<100 {
@@ -93,12 +93,14 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let plain = ByteCache(peers[0], "c")
             try await plain.set(key(1), ByteBuffer(string: "held"), ttl: nil)
-            let typed = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(60))) { "loaded for \($0)" }
+            let typed = peers[0].cache("c", key: String.self, value: String.self, options: .reloadable(ttl: .seconds(60))) {
+                "loaded for \($0)"
+            }
             #expect(plain.cache === typed.untyped)
             #expect(peers[0].engine.caches.all.count == 1)
             try await typed.expect("key 1", "held")
             #expect(try #require(try await plain.get(key(2))).value == ByteBuffer(string: "loaded for key 2"))
-            let other = peers[0].cache("c", key: Int.self, value: String.self)
+            let other = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             try await expectError(.incompatibleCache) { _ = try await other.get(1) }
         }
     }
@@ -106,8 +108,8 @@ import PeerCacheTestTraits
     @Test func versionedCachesAndOversizedInputAreRejected() async throws {
         try await withCluster(of: 2) { peers in
             let versioned = ValueCodec<String>.utf8.versioned { _ in 1 }
-            _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned)
-            for cache in peers.map({ ByteCache($0, "v", options: .init(copies: 1)) }) {
+            _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned, options: .reloadable())
+            for cache in peers.map({ ByteCache($0, "v") }) {
                 // The first peer knows that the cache is versioned. The second learns it from the key's owner.
                 let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.cache.descriptor.hash($0)) }
                 let key = try #require(owned)

@@ -4,7 +4,7 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterTests {
-    private func caches(_ peers: [CachePeer], _ rows: Rows, _ options: CacheOptions = .init()) -> [Cache<Int, String>] {
+    private func caches(_ peers: [CachePeer], _ rows: Rows, _ options: CacheOptions = .reloadable()) -> [Cache<Int, String>] {
         peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) { rows.query($0) } }
     }
 
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         let rows = Rows()
         try await withCluster(of: 3) { peers in
             // The near cache is disabled, so the next read must return the written value.
-            let caches = caches(peers, rows, .init(nearFor: .zero))
+            let caches = caches(peers, rows, .reloadable().with(nearFor: .zero))
             for id in 0..<100 {
                 rows.set(id, "old")
                 for cache in caches {
@@ -51,7 +51,7 @@ import PeerCacheTestTraits
     @Test func writeInvalidatesRemoteNearCaches() async throws {
         try await withCluster(of: 3) { peers in
             // Near-cache entries live for an hour, so only an invalidation can make the other peers see the new value.
-            let options = CacheOptions(nearFor: .seconds(3600))
+            let options = CacheOptions.reloadable().with(nearFor: .seconds(3600))
             let caches = peers.map { $0.cache("near", key: Int.self, value: String.self, options: options) }
             for id in 0..<50 {
                 try await caches[0].set(id, "old")
@@ -69,8 +69,8 @@ import PeerCacheTestTraits
 
     @Test func removeAllClearsOnlyThatCacheOnAllPeers() async throws {
         try await withCluster(of: 3) { peers in
-            let caches = peers.map { $0.cache("a", key: Int.self, value: String.self) }
-            let others = peers.map { $0.cache("b", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("a", key: Int.self, value: String.self, options: .reloadable()) }
+            let others = peers.map { $0.cache("b", key: Int.self, value: String.self, options: .reloadable()) }
             for id in 0..<200 {
                 try await caches[id % 3].set(id, "a")
                 try await others[id % 3].set(id, "b")
@@ -105,7 +105,7 @@ import PeerCacheTestTraits
 
     @Test func largeValuesAreSentInChunks() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(128) }) { peers in
-            let options = CacheOptions(nearFor: .zero)
+            let options = CacheOptions.reloadable().with(nearFor: .zero)
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: options) }
             for (id, count) in [0, 1, 256 * 1024, 256 * 1024 + 1, 1_000_000, 8 << 20].enumerated() {
                 let value = (0..<count).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 8) }
@@ -130,7 +130,7 @@ import PeerCacheTestTraits
                 $0.requestTimeout = .seconds(30)
             }
         ) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: [UInt8].self, options: .reloadable()) }
             let value = [UInt8](repeating: 1, count: 10_000)
             for _ in 0..<20 {
                 try await withThrowingTaskGroup(of: Void.self) { group in

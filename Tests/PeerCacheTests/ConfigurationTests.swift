@@ -93,16 +93,18 @@ private final class OtherGroup: EventLoopGroup {
     }
 
     static let invalidOptions: [(String, CacheOptions)] = [
-        ("copies is 0", CacheOptions(copies: 0)),
-        ("copies is 8", CacheOptions(copies: 8)),
-        ("memoryMax is 5 bytes", CacheOptions(memoryMax: .bytes(5))),
-        ("readFrom is 3", CacheOptions(copies: 2, readFrom: 3)),
-        ("ackedBy is 3", CacheOptions(copies: 2, ackedBy: 3)),
-        ("ackedBy is 0", CacheOptions(copies: 2, ackedBy: 0)),
-        ("minimumPeers is nil", CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)),
-        ("readFrom is 2", CacheOptions(copies: 3, readFrom: 2, ackedBy: 1)),
-        ("nearFor is", CacheOptions(nearFor: .seconds(-1))),
-        ("loadTimeout is", CacheOptions(loadTimeout: .zero)),
+        ("copies is 0", CacheOptions.reloadable().with(copies: 0)),
+        ("copies is 8", CacheOptions.reloadable().with(copies: 8)),
+        ("memoryMax is 5 bytes", CacheOptions.reloadable().with(memoryMax: .bytes(5))),
+        ("readFrom is 3", CacheOptions.strict(copies: 2, readFrom: 3, ackedBy: 1)),
+        ("ackedBy is 3", CacheOptions.strict(copies: 2, readFrom: 1, ackedBy: 3)),
+        ("ackedBy is 0", CacheOptions.strict(ackedBy: 0)),
+        ("minimumPeers is nil", CacheOptions.strict),
+        ("readFrom + ackedBy (2 + 1)", CacheOptions.strict(ackedBy: 1)),
+        ("copies is 5", CacheOptions.strict.with(copies: 5)),
+        ("copies is 1", CacheOptions.strict(copies: 1, readFrom: 1, ackedBy: 1)),
+        ("nearFor is", CacheOptions.reloadable().with(nearFor: .seconds(-1))),
+        ("loadTimeout is", CacheOptions.reloadable().with(loadTimeout: .zero)),
     ]
 
     @Test(arguments: invalidOptions) func invalidOptionsThrowAtStartupAndOnUse(
@@ -121,7 +123,7 @@ private final class OtherGroup: EventLoopGroup {
     /// This cache needs both of its replicas for every write. Without `strictResetAfter`, the permanent loss of one peer would make that
     /// peer's keys unavailable forever.
     @Test func strictCacheWithoutFaultToleranceRequiresStrictResetAfter() async throws {
-        let options = CacheOptions(copies: 2, ackedBy: 2)
+        let options = CacheOptions.strict(copies: 2, readFrom: 1, ackedBy: 2)
         let without = try CachePeer(configuration: testConfiguration { $0.minimumPeers = 2 })
         let cache = without.cache("c", key: Int.self, value: String.self, options: options)
         let error = try await expectError(.invalidConfiguration) { try await cache.set(1, "x") }
@@ -141,7 +143,7 @@ private final class OtherGroup: EventLoopGroup {
     @Test func cacheNameLengthIsValidated() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         for name in ["", String(repeating: "n", count: 129)] {
-            let cache = peer.cache(name, key: Int.self, value: String.self)
+            let cache = peer.cache(name, key: Int.self, value: String.self, options: .reloadable())
             try await expectError(.invalidConfiguration) { try await cache.set(1, "x") }
         }
     }

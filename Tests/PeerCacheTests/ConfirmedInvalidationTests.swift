@@ -24,7 +24,7 @@ import Testing
         }
     }
 
-    private static let plain = CacheOptions(nearFor: .zero)
+    private static let plain = CacheOptions.reloadable().with(nearFor: .zero)
     private let rows = Rows()
 
     private func products(_ peer: CachePeer, name: String = "products", options: CacheOptions = plain) -> Cache<Int, String> {
@@ -37,7 +37,9 @@ import Testing
 
     private func pages(_ peer: CachePeer, inputOptions: CacheOptions = plain) -> Cache<Int, String> {
         let products = products(peer, options: inputOptions)
-        return peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { try await products.get($0) }
+        return peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products])) {
+            try await products.get($0)
+        }
     }
 
     private func withPeers(prepare: @escaping @Sendable (CachePeer) -> Void, _ body: (TestCluster) async throws -> Void) async throws {
@@ -62,7 +64,7 @@ import Testing
 
     @Test(
         arguments: Scope.allCases,
-        [plain, .strict, CacheOptions(copies: 1, nearFor: .zero), .init(copies: 3, ackedBy: 2, nearFor: .zero)]
+        [plain, .strict, CacheOptions.reloadable().with(copies: 1, nearFor: .zero), .cacheOnly().with(nearFor: .zero)]
     )
     func noPeerReturnsAnOldOrDerivedValue(scope: Scope, options: CacheOptions) async throws {
         try await withPeers(prepare: { _ = pages($0, inputOptions: options) }) { cluster in
@@ -122,7 +124,7 @@ import Testing
 
     /// A change feed's sweep calls the invalidator in this way, which waits for slow peers.
     @Test func keysShareOneDeadlineAndStillReachHealthyOwners() async throws {
-        let options = CacheOptions(copies: 1, nearFor: .zero)
+        let options = CacheOptions.reloadable().with(copies: 1, nearFor: .zero)
         try await withPeers(prepare: { _ = products($0, options: options) }) { cluster in
             let peers = cluster.peers
             let cache = products(peers[0], options: options).untyped

@@ -11,7 +11,7 @@ extension Duration {
 
 @Suite(.parallel) struct DurationUnitTests {
     @Test func minutesNeedOnlyPeerCache() {
-        let options = CacheOptions(ttl: .minutes(5))
+        let options = CacheOptions.reloadable(ttl: .minutes(5))
         #expect(options.ttl == Duration.seconds(300))
     }
 

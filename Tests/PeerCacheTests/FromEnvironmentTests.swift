@@ -31,7 +31,7 @@ import Testing
 
     private func expectOneCluster(_ configurations: [CachePeerConfiguration]) async throws {
         let peers = try configurations.map { try CachePeer(configuration: $0) }
-        let caches = peers.map { $0.cache("numbers", key: Int.self, value: Int.self) }
+        let caches = peers.map { $0.cache("numbers", key: Int.self, value: Int.self, options: .reloadable()) }
         for peer in peers {
             try await peer.start()
         }

@@ -16,7 +16,9 @@ import PeerCacheTestTraits
         let metrics = TestMetrics()
         try await withCluster(of: 2, configure: { $0.metricsFactory = metrics }) { peers in
             let caches = peers.map { peer in
-                peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .seconds(3600))) { $0 < 100 ? "row \($0)" : nil }
+                peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .seconds(3600))) {
+                    $0 < 100 ? "row \($0)" : nil
+                }
             }
             for cache in caches {
                 for id in 0..<110 {
@@ -53,7 +55,9 @@ import PeerCacheTestTraits
 
     @Test func explainReportsOwnerStampAndLastReadSource() async throws {
         try await withCluster(of: 3) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(60), nearFor: .zero)) }
+            let caches = peers.map {
+                $0.cache("c", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(60)).with(nearFor: .zero))
+            }
             for id in 0..<30 {
                 let before = try await caches[0].explain(id)
                 #expect(!before.isHeld)
@@ -92,7 +96,7 @@ import PeerCacheTestTraits
 
     @Test func explainQueriesReplicasIfTheOwnerIsUnresponsive() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(50) }) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             for id in 0..<30 {
                 try await cache.set(id, "v")
             }
@@ -117,8 +121,8 @@ import PeerCacheTestTraits
     @Test func typeMismatchIsLoggedOnceByTheReceivingPeer() async throws {
         let log = RecordedLog()
         try await withCluster(of: 2, configure: { $0.logger = log.logger }) { peers in
-            _ = peers[1].cache("other", key: Int.self, value: Int.self)
-            let other = peers[0].cache("other", key: Int.self, value: String.self)
+            _ = peers[1].cache("other", key: Int.self, value: Int.self, options: .reloadable())
+            let other = peers[0].cache("other", key: Int.self, value: String.self, options: .reloadable())
             for id in 0..<30 {
                 try? await other.set(id, "text")
             }

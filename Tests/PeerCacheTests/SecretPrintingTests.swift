@@ -6,6 +6,8 @@ import PeerCacheRedis
 import PeerCacheTestTraits
 import Testing
 
+@testable import PeerCacheTestSupport
+
 /// Every secret in these tests contains this text.
 private let marker = "0123456789-classified"
 
@@ -111,8 +113,8 @@ private func expectNoSecret(in subject: Any, sourceLocation: SourceLocation = #_
             peer,
             peer.snapshot(),
             peer.taskExecutor,
-            peer.cache("products", key: Int.self, value: Int.self),
-            peer.cache("stock", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)),
+            peer.cache("products", key: Int.self, value: Int.self, options: .reloadable()),
+            peer.cache("stock", key: Int.self, value: Int.self, options: .strict),
             peer.everywhere("settings", initially: 0, refreshEvery: .hours(1)) { 1 },
             peer.rateLimiter("logins", key: Int.self, limit: 5, per: .minutes(1)),
             peer.singleton("job") {},

@@ -16,7 +16,7 @@ import Testing
             $0.tier = .redis(url, timeout: .seconds(10))
             $0.requestTimeout = .seconds(10)
         } _: { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) }
             try await waitUntilFlushed(peers)
             try await body(peers, caches)
         }

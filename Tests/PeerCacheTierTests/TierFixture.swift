@@ -20,7 +20,7 @@ extension TierFixture {
         _ count: Int,
         timeout: Duration = .seconds(5),
         memory: Int = 16,
-        options: CacheOptions = .init(nearFor: .zero),
+        options: CacheOptions = .reloadable().with(nearFor: .zero),
         hasLoader: Bool = true,
         isDurable: Bool = false,
         _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void

@@ -27,7 +27,7 @@ import Testing
                 $0.tier = .redis(url, timeout: .seconds(10))
                 $0.requestTimeout = .seconds(10)
             } _: { peers in
-                let cache = peers[0].cache("c", key: Int.self, value: String.self)
+                let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
                 try await cache.set(1, "the session")
                 #expect(server.hasValue(containing: "session"))
                 await server.closeConnections()

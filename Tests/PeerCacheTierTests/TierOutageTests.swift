@@ -132,7 +132,7 @@ import PeerCacheTestTraits
             let third = try CachePeer(
                 configuration: testConfiguration(seeds: [seed]) { $0.tier = .store(store, timeout: .milliseconds(100)) }
             )
-            let cache = third.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
+            let cache = third.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { source.load($0) }
             let run = Task { try await third.run() }
             defer { run.cancel() }
             try await eventually("the third peer has joined") {
@@ -163,7 +163,7 @@ import PeerCacheTestTraits
 
     /// The successor has no copy, and the low transfer rate makes the tombstones arrive long after the placement has changed.
     @Test func newOwnerWritesRemovalsThatArriveLateInATakeover() async throws {
-        let options = CacheOptions(copies: 1, nearFor: .zero)
+        let options = CacheOptions.reloadable().with(copies: 1, nearFor: .zero)
         let removedKeys = 0..<60
         let ballast = String(repeating: "x", count: 10_000)
         let store = store
@@ -215,7 +215,7 @@ import PeerCacheTestTraits
         source[1] = "old"
         try await withPeers(1) { peers, caches in
             try await caches[0].expect(1, "old")
-            try await peers[0].cache("written", key: Int.self, value: String.self).set(1, "kept")
+            try await peers[0].cache("written", key: Int.self, value: String.self, options: .cacheOnly()).set(1, "kept")
             try await waitUntilFlushed(peers)
             store.setMode(.fails)
             source[1] = "new"
@@ -224,7 +224,7 @@ import PeerCacheTestTraits
         try await ClusterClock.sleep(for: .seconds(1))
         try await withCluster(of: peerCount, configure: { $0.tier = .store(store) }) { peers in
             let loaded = peers.map { peer in peer.cache("c", key: Int.self, value: String.self) { source.load($0) } }
-            let written = peers.map { $0.cache("written", key: Int.self, value: String.self) }
+            let written = peers.map { $0.cache("written", key: Int.self, value: String.self, options: .cacheOnly()) }
             store.setMode(.works)
             try await waitUntilFlushed(peers)
             try await loaded[0].expect(1, "new")
@@ -243,7 +243,7 @@ import PeerCacheTestTraits
             let seed = try #require(peers[0].address)
             let configuration = testConfiguration(seeds: [seed]) { $0.tier = .store(store) }
             try await withRunningPeer(configuration) { joiner in
-                _ = joiner.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
+                _ = joiner.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { source.load($0) }
                 try await eventually("the peer has joined") { joiner.snapshot().memberCount == 2 && joiner.readiness.isReady }
                 store.setMode(.works)
                 try await waitUntilFlushed(peers + [joiner])

@@ -41,8 +41,9 @@ import Testing
     let store = BreakableStore()
     let source = CountingSource()
 
+    /// With a loader, a write succeeds although it is only queued for the tier.
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
+        peer.cache("c", key: Int.self, value: String.self, options: .cacheOnly().with(nearFor: .zero)) { _ in nil }
     }
 
     private func tierKey(_ key: Int) -> [UInt8] {

@@ -40,7 +40,7 @@ import Testing
     private let store = MemoryTierStore()
 
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+        peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1, nearFor: .zero))
     }
 
     /// Runs three peers. The last argument of `body` is a key of the second peer, whose value exists only in the tier.

@@ -160,8 +160,9 @@ import Testing
         }
     }
 
-    @Test(arguments: [1, 2]) func writesThrowDuringAnOutage(ackedBy: Int) async throws {
-        let cacheOnly = CacheOptions(copies: 3, ackedBy: ackedBy, nearFor: .zero, throwsIfUnreachable: true)
+    /// With one copy, a write waits for no replica.
+    @Test(arguments: [1, 3]) func writesThrowDuringAnOutage(copies: Int) async throws {
+        let cacheOnly = CacheOptions.cacheOnly().with(copies: copies, nearFor: .zero)
         try await withPeers(2, options: cacheOnly, hasLoader: false) { _, caches in
             store.setMode(.fails)
             for cache in caches {

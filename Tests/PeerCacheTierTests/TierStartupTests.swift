@@ -36,10 +36,12 @@ import PeerCacheTestTraits
         }
         switch kind {
         case .networked:
-            try await withTestCluster(1, configure: configure) { try await body($0.peers[0].cache("c", key: Int.self, value: String.self)) }
+            try await withTestCluster(1, configure: configure) {
+                try await body($0.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable()))
+            }
         case .alone:
             let peer = try CachePeer.alone(configure: configure)
-            try await body(peer.cache("c", key: Int.self, value: String.self))
+            try await body(peer.cache("c", key: Int.self, value: String.self, options: .reloadable()))
             await peer.stop()
         }
     }
@@ -50,7 +52,7 @@ import PeerCacheTestTraits
             $0.cluster = "startup"
             $0.tier = .store(store, timeout: .seconds(5))
         } _: { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             try await waitUntilFlushed(peers)
             try await body(cache)
             try await waitUntilFlushed(peers)

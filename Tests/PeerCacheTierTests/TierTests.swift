@@ -131,7 +131,7 @@ import PeerCacheTestTraits
             return plan
         }
         try await withPeers(2) { peers, _ in
-            let plans = peers.map { $0.cache("plans", key: Int.self, value: String.self, codec: oldCodec) }
+            let plans = peers.map { $0.cache("plans", key: Int.self, value: String.self, codec: oldCodec, options: .reloadable()) }
             try await waitUntilFlushed(peers)
             for key in 0..<12 {
                 try await plans[0].set(key, "team")
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
             try await waitUntilFlushed(peers)
         }
         try await withPeers(1) { peers, _ in
-            let plans = peers[0].cache("plans", key: Int.self, value: String.self, codec: .utf8)
+            let plans = peers[0].cache("plans", key: Int.self, value: String.self, codec: .utf8, options: .reloadable())
             try await waitUntilFlushed(peers)
             for key in 0..<12 {
                 try await plans.expect(key, key < 6 ? "free" : "team")
@@ -273,14 +273,14 @@ import PeerCacheTestTraits
 
     @Test func ttlKeepsRunningAcrossRestarts() async throws {
         source[1] = "loaded"
-        try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
+        try await withPeers(1, options: .reloadable(ttl: .seconds(600)).with(nearFor: .zero)) { peers, caches in
             try await caches[0].expect(1, "loaded")
             try await caches[0].set(2, "short", ttl: .milliseconds(300))
             try await caches[0].set(3, "long", ttl: .seconds(7200))
             try await waitUntilFlushed(peers)
         }
         try await ClusterClock.sleep(for: .milliseconds(400))
-        try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
+        try await withPeers(1, options: .reloadable(ttl: .seconds(600)).with(nearFor: .zero)) { peers, caches in
             try await caches[0].expect(2, nil)
             for (key, range) in [(1, 500...600), (3, 7100...7200)] {
                 let entry = try await ByteCache(peers[0], "c").get(key.keyBytes)
@@ -292,18 +292,18 @@ import PeerCacheTestTraits
 
     @Test func tierOptionDisablesTheTierAndIsValidated() async throws {
         source[1] = "loaded"
-        try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
+        try await withPeers(1, options: .reloadable().with(nearFor: .zero, tier: false)) { peers, caches in
             let reads = store.reads
             try await caches[0].expect(1, "loaded")
             #expect(caches[0].untyped.owner.backingStore == nil)
             #expect(store.reads == reads)
-            let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, tier: true)
+            let options = CacheOptions.strict.with(tier: true)
             let strict = peers[0].cache("s", key: Int.self, value: String.self, options: options)
             let error = try await expectError(.invalidConfiguration) { _ = try await strict.get(1) }
             #expect(error?.message.contains("strict") == true)
         }
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(tier: true))
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable().with(tier: true))
             let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
             #expect(error?.message.contains("`tier`") == true)
         }
@@ -318,7 +318,7 @@ import PeerCacheTestTraits
         let source = source
         let store = store
         try await withCluster(of: 2, configure: { $0.tier = .store(store, timeout: .seconds(5)) }) { peers in
-            _ = peers[0].cache("c", key: Int.self, value: String.self)
+            _ = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             let cache = peers[1].cache("c", key: Int.self, value: String.self) { source.load($0) }
             for key in 0..<20 {
                 try await cache.expect(key, "loaded \(key)")

@@ -11,30 +11,28 @@ extension CacheProfile {
         if cache.storesPages {
             lines.removeFirst()
         }
-        self.init(kind: Self.text(of: cache.classification), options: lines, feedRules: feedRules)
+        self.init(kind: Self.text(of: cache.descriptor.kind), options: lines, feedRules: feedRules)
     }
 
-    private static func text(of classification: CacheClassification) -> String {
-        switch classification.kind {
-        case .strict:
-            "strict"
-        case .reloadable where classification.isDeclaredReloadable:
-            "reloadable"
+    private static func text(of kind: CacheKind) -> String {
+        switch kind {
         case .reloadable:
-            "reloadable, because it has loaded a value; no preset declares its kind"
-        case .cacheOnly where classification.isDeclaredCacheOnly:
-            "cache-only"
+            "reloadable"
         case .cacheOnly:
-            "cache-only until it loads a value; no preset declares its kind"
+            "cache-only"
+        case .bestEffort:
+            "best-effort"
+        case .strict(let sizes):
+            "strict, with readFrom \(sizes.readFrom) and ackedBy \(sizes.ackedBy)"
         }
     }
 }
 
 extension CacheOptions {
-    /// The `ttl`, followed by every option that differs from its default.
+    /// The `ttl`, followed by every option that differs from those of a reloadable cache.
     fileprivate var lines: [String] {
         var lines = ["ttl: \(ttl.map(CacheProfile.text(of:)) ?? "none")"]
-        let defaults = CacheOptions()
+        let defaults = Self.reloadableWithoutTTL
         func add<Value: Equatable>(_ name: String, _ option: KeyPath<CacheOptions, Value>, text: (Value) -> String? = { "\($0)" }) {
             let value = self[keyPath: option]
             if value != defaults[keyPath: option], let text = text(value) {
@@ -43,9 +41,10 @@ extension CacheOptions {
         }
 
         add("copies", \.copies)
-        add("readFrom", \.readFrom)
-        add("ackedBy", \.ackedBy)
-        add("nearFor", \.nearFor) { usesReadLeases ? "never stale, under a read lease" : $0.map(CacheProfile.text(of:)) }
+        if usesReadLeases {
+            lines.append("nearFor: never stale, under a read lease")
+        }
+        add("nearFor", \.nearFor) { $0.map(CacheProfile.text(of:)) }
         add("nearSampling", \.nearSampling)
         add("memoryMax", \.memoryMax) { $0.map { "\($0.bytes) bytes" } }
         add("loadTimeout", \.loadTimeout, text: CacheProfile.text(of:))
@@ -56,12 +55,11 @@ extension CacheOptions {
         add("softTimeout", \.softTimeout) { $0.map(CacheProfile.text(of:)) }
         add("absentFor", \.absentFor, text: CacheProfile.text(of:))
         add("ttlJitter", \.ttlJitter)
-        add("sourceLag", \.sourceLagSetting.explicit) { $0.map(CacheProfile.text(of:)) }
+        add("sourceLag", \.sourceLag) { $0.map(CacheProfile.text(of:)) }
         add("tier", \.tier) { $0?.description }
         add("acrossRegions", \.acrossRegions)
         add("sharesObjects", \.sharesObjects)
         add("keysAreSecret", \.keysAreSecret)
-        add("throwsIfUnreachable", \.throwsIfUnreachable)
         add("version", \.version) { $0?.description }
         add("replaces", \.replaces) { $0 }
         add("dependsOn", \.inputNames) { $0.joined(separator: ", ") }

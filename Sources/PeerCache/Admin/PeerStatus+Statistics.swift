@@ -22,7 +22,7 @@ extension PeerStatus.Cache {
         let usage = cache.statistics.usage
         let options = cache.descriptor.options
         let hasLoader = cache.descriptor.hasLoader || totals.loads > 0
-        let holdsSecrets = cache.descriptor.keysAreSecret && !cache.classification.isReloadable
+        let holdsSecrets = cache.descriptor.keysAreSecret && !cache.descriptor.isReloadable
 
         var failure: PeerStatus.LoadFailure?
         if delta.loadErrors > 0, let error = cache.statistics.metrics.loadError.withLock({ $0 }) {
@@ -56,7 +56,7 @@ extension PeerStatus.Cache {
             entries: usage.entries,
             bytes: usage.bytes,
             evictions: delta.evictions,
-            isIrreplaceable: cache.classification.hasIrreplaceableValues || holdsSecrets,
+            isIrreplaceable: cache.descriptor.kind == .cacheOnly || holdsSecrets,
             keysAreSecret: cache.descriptor.keysAreSecret,
             failure: failure,
             costs: costs,

@@ -10,32 +10,29 @@ internal import Foundation
 /// Detects values and messages that have reference semantics. With such a value, one reader could mutate what other readers share.
 package enum ValueType {
     /// Common types that use references internally, but whose copies are independent.
-    private static let copyOnWriteTypes: [Any.Type] = [String.self, Data.self, URL.self, ByteBuffer.self]
+    private static let copyOnWriteTypes: [Any.Type] = [
+        String.self, Data.self, URL.self, ByteBuffer.self, Character.self, Substring.self, Locale.self, TimeZone.self, Calendar.self,
+        DateComponents.self,
+    ]
     /// An existential is at least one word larger than this.
     private static let smallPropertyBytesMax = MemoryLayout<Any>.size - MemoryLayout<Int>.size
     /// The results of ``hasPlainType(_:)`` by type. Used only for lookups.
     private static let plainTypes = Lock<[ObjectIdentifier: Bool]>([:])
 
-    /// Returns whether a type is a class or actor, or an optional or collection of such objects. Returns false for a structure that
-    /// contains references, because even `String` and `Data` contain references.
-    static func hasObjects(_ type: Any.Type) -> Bool {
-        if type is AnyObject.Type {
-            return true
-        }
-        guard let container = type as? any Container.Type else { return false }
-        return container.elements.contains(where: hasObjects)
-    }
-
     /// Returns whether a value certainly contains no object, at any depth. Anything that reflection cannot examine counts as an object.
     package static func isShareable(_ value: Any) -> Bool {
-        // Reflection takes almost as long as decoding, so it is done only once for the usual types.
+        isPlain(value) || containsNoObject(value)
+    }
+
+    /// Like ``hasPlainType(_:)``, but examines each type only once, because reflection takes almost as long as decoding.
+    private static func isPlain(_ value: Any) -> Bool {
         let id = ObjectIdentifier(type(of: value))
         if let isPlain = plainTypes.withLock({ $0[id] }) {
-            return isPlain || containsNoObject(value)
+            return isPlain
         }
         let isPlain = hasPlainType(value)
         plainTypes.withLock { $0[id] = isPlain }
-        return isPlain || containsNoObject(value)
+        return isPlain
     }
 
     /// Returns whether the value is a structure whose declared property types rule out objects.
@@ -67,23 +64,36 @@ package enum ValueType {
     private static func containsNoObject(_ value: Any) -> Bool {
         var pending = [value]
         while let value = pending.popLast() {
+            guard !isPlain(value) else { continue }
             let type = type(of: value)
+            // The elements' types may have turned out to be plain since the container's was examined.
             guard !isAlwaysShareable(type) else { continue }
 
-            // A custom mirror may omit properties.
-            let isContainer = type is any Container.Type
-            guard isContainer || !(type is any CustomReflectable.Type) else { return false }
-
             let mirror = Mirror(reflecting: value)
-            guard isContainer || [.struct, .enum, .tuple].contains(mirror.displayStyle) else { return false }
+            guard showsAllContents(mirror, of: type) else { return false }
             pending += mirror.children.map(\.value)
         }
         return true
     }
 
+    /// Returns false for an object. A custom mirror may also omit properties, but that of a collection lists the elements.
+    private static func showsAllContents(_ mirror: Mirror, of type: Any.Type) -> Bool {
+        switch mirror.displayStyle {
+        case .struct, .enum, .tuple:
+            !(type is any CustomReflectable.Type)
+        case .optional, .collection, .set, .dictionary:
+            !(type is AnyObject.Type)
+        default:
+            false
+        }
+    }
+
     /// Returns whether the type alone rules out objects, so that its values need not be examined.
     private static func isAlwaysShareable(_ type: Any.Type) -> Bool {
         if hasNoReferences(type) || copyOnWriteTypes.contains(where: { $0 == type }) {
+            return true
+        }
+        if plainTypes.withLock({ $0[ObjectIdentifier(type)] }) == true {
             return true
         }
         guard let container = type as? any Container.Type else { return false }

@@ -1,14 +1,16 @@
-public import PeerCacheEngine
+internal import PeerCacheEngine
 
 /// A value that every instance keeps in memory, such as settings, prices or permissions. Create one with
-/// ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
+/// ``CachePeer/everywhere(_:initially:refreshEvery:codec:sharesObjects:loader:file:line:)``.
 public struct Everywhere<Value: Sendable>: Sendable {
     let storage: EverywhereValue
     let usage: UsageToken
     @usableFromInline let reader: EverywhereReader
 
-    /// The latest value that this instance has received, or else the initial value. Reading it never suspends, decodes, locks or allocates.
+    /// The latest value that this instance has received, or else the initial value. Reading it never suspends or locks.
     ///
+    /// If the value is or contains a class instance, each read decodes its own copy, unless you have passed `sharesObjects`. Any other
+    /// read neither decodes nor allocates.
     /// Reading one field, as in `settings.value.showsPrices`, copies only that field and retains only that field's references.
     @inlinable
     public var value: Value {
@@ -16,13 +18,27 @@ public struct Everywhere<Value: Sendable>: Sendable {
         // continues, so the object is never pinned during user code or across a suspension.
         _read {
             let hit = reader.enter()
+            // The box always has this type, because `EverywhereValues.value(named:with:make:)` checks it.
+            let box = Unmanaged<EverywhereBox<Value>>.fromOpaque(hit.object)
+            guard box._withUnsafeGuaranteedRef({ $0.makeCopy == nil }) else {
+                yield copyAndLeave(hit)
+                return
+            }
             defer {
                 reader.leave(hit)
                 withExtendedLifetime(self) {}
             }
-            // The box always has this type, because `EverywhereValues.value(named:with:make:)` checks it.
-            yield Unmanaged<NearBox<Value>>.fromOpaque(hit.object).takeUnretainedValue().value
+            yield box.takeUnretainedValue().value
         }
+    }
+
+    @usableFromInline
+    @inline(never)
+    func copyAndLeave(_ hit: EverywhereReader.Hit) -> Value {
+        let box = Unmanaged<EverywhereBox<Value>>.fromOpaque(hit.object).retain()
+        reader.leave(hit)
+        withExtendedLifetime(self) {}
+        return box.takeRetainedValue().copy()
     }
 
     /// The time since the load of the current ``value`` started, or nil if it is still the initial value. Reading it takes a lock.
@@ -58,37 +74,58 @@ extension CachePeer {
     /// Registers a value that one instance loads and every instance reads like a variable. See `docs/reference/everywhere.md`.
     ///
     /// The peer is not ready (``readiness``) until it has the value. If the loader fails, the last value remains available, even to new
-    /// instances. The value is kept both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``. Any class
-    /// instances in it are shared by all readers.
+    /// instances. The value is kept both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``.
     ///
-    /// Calls with the same name and type return the same value and keep the first loader and settings.
-    /// If a parameter is invalid, ``run()`` and ``Everywhere/reload()`` throw `.invalidConfiguration`. If the name is registered with
-    /// another type, they throw `.incompatibleCache`. In both cases the initial value remains.
+    /// Repeating this call returns the same value. If a parameter is invalid, ``run()`` and ``Everywhere/reload()`` throw
+    /// `.invalidConfiguration`. If the name is registered with another type, other settings or a loader from another line of code, they
+    /// throw `.incompatibleCache`. In both cases the initial value remains.
     /// - Parameters:
     ///   - name: The value's name, 1...128 bytes of UTF-8. A cache may have the same name. A peer can register up to 1,024 values.
     ///   - initially: The value that reads return until the first load completes.
     ///   - refreshEvery: The age at which the value is reloaded, 100 ms...365 days.
     ///   - codec: The codec that encodes the value for transfer. The result must not exceed `limits.valueBytesMax` bytes.
+    ///   - sharesObjects: Whether all readers may share the class instances in the value, because none is ever mutated.
     ///   - loader: Loads the value. It can run on any instance that has registered the name, and does not see a caller's task-local values.
+    ///   - file: Identifies the loader, together with `line`.
+    ///   - line: Identifies the loader, together with `file`.
     public func everywhere<Value: Codable & Sendable>(
         _ name: String,
         initially: Value,
         refreshEvery: Duration,
         codec: ValueCodec<Value> = .json,
-        loader: @escaping @Sendable () async throws -> Value
+        sharesObjects: Bool = false,
+        loader: @escaping @Sendable () async throws -> Value,
+        file: String = #fileID,
+        line: Int = #line
     ) -> Everywhere<Value> {
         let valueBytesMax = valueBytesMax
         let limit = valueLimitDescription
         let logger = cluster.logger
         let failureLog = DecodeFailureLog()
-        let settings = EverywhereValues.Settings(type: ObjectIdentifier(Value.self), refreshEvery: refreshEvery, codecName: codec.name)
+        let settings = EverywhereValues.Settings(
+            type: ObjectIdentifier(Value.self),
+            refreshEvery: refreshEvery,
+            codecName: codec.name,
+            sharesObjects: sharesObjects,
+            callSite: "\(file):\(line)"
+        )
+        let copiedObjectsLog = CopiedObjectsLog()
+        @Sendable func box(_ value: Value, bytes: @autoclosure () -> ByteBuffer?) -> EverywhereBox<Value> {
+            guard !sharesObjects, !ValueType.isShareable(value), let bytes = bytes() else { return EverywhereBox(value) }
+            copiedObjectsLog.note(Value.self, in: name, to: logger)
+            return EverywhereBox(value) { try? codec.decode(bytes) }
+        }
+        @Sendable func content(decoding bytes: ByteBuffer) throws -> EverywhereValue.Content {
+            let value = try codec.decode(bytes)
+            return EverywhereValue.Content(bytes: bytes, object: box(value, bytes: bytes), schema: ValueSchema.fingerprint(of: value))
+        }
         // Use the unqualified type name, because the qualified name of a private type contains an address that differs between processes.
         let value = everywhereValues.value(named: name, with: settings) { failure in
             EverywhereValue(
                 name: name,
                 typeFingerprint: "\(Value.self)\u{0}\(codec.name)",
                 refreshEvery: refreshEvery,
-                initially: NearBox(initially),
+                initially: box(initially, bytes: try? codec.encode(initially)),
                 cluster: cluster,
                 near: engine.coherence.near,
                 loaders: engine.loaders,
@@ -106,28 +143,20 @@ extension CachePeer {
                     }
                     do {
                         // Readers get the decoded value, as on the other instances. The original may have properties that encoding drops.
-                        return try EverywhereValue.Content(decoding: bytes, with: codec)
+                        return try content(decoding: bytes)
                     } catch {
                         failureLog.warn(of: error, cache: name, isSecret: false, to: logger)
-                        return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: 0)
+                        return EverywhereValue.Content(bytes: bytes, object: EverywhereBox(value), schema: 0)
                     }
                 },
-                decode: { bytes in try EverywhereValue.Content(decoding: bytes, with: codec) }
+                decode: content
             )
         }
         if let failure = value.failure {
             engine.caches.recordError(failure)
         } else {
-            everywhereValues.warnIfIgnored(settings, of: name, to: logger)
             value.step()
         }
         return Everywhere(storage: value, usage: usage, reader: EverywhereReader(value))
-    }
-}
-
-extension EverywhereValue.Content {
-    fileprivate init<Value: Sendable>(decoding bytes: ByteBuffer, with codec: ValueCodec<Value>) throws {
-        let value = try codec.decode(bytes)
-        self.init(bytes: bytes, object: NearBox(value), schema: ValueSchema.fingerprint(of: value))
     }
 }

@@ -7,6 +7,9 @@ final class EverywhereValues: Plugin {
         let type: ObjectIdentifier
         let refreshEvery: Duration
         let codecName: String
+        let sharesObjects: Bool
+        /// Closures cannot be compared, so the file and line of the registration identify the loader.
+        let callSite: String
     }
 
     private struct State {
@@ -17,7 +20,6 @@ final class EverywhereValues: Plugin {
 
     private static let countMax = 1024
     private let state = Lock(State())
-    private let ignoredSettingsLog = LogThrottle<String>()
     private let callers: RemoteCallers
 
     init(callers: RemoteCallers) {
@@ -26,16 +28,17 @@ final class EverywhereValues: Plugin {
 
     var all: [EverywhereValue] { state.withLock { $0.all } }
 
-    /// Returns the value with this name and type, creating it if necessary. An invalid value is returned but not registered.
+    /// Returns the value with this name and these settings, creating it if necessary. An invalid value is returned but not registered.
     func value(named name: String, with settings: Settings, make: (PeerCacheError?) -> EverywhereValue) -> EverywhereValue {
         state.withLock { state in
             if let known = state.byName[name] {
-                if known.settings.type == settings.type {
+                if known.settings == settings {
                     return known.value
                 }
-                return make(
-                    PeerCacheError(.incompatibleCache, "The value \"\(name)\" is already registered with another type. Use another name.")
-                )
+                let difference = known.settings.type == settings.type ? "another loader or other settings" : "another type"
+                let message =
+                    "The value \"\(name)\" is already registered with \(difference), at \(known.settings.callSite). Use another name."
+                return make(PeerCacheError(.incompatibleCache, message))
             }
             guard state.all.count < EverywhereValues.countMax else {
                 return make(
@@ -48,17 +51,6 @@ final class EverywhereValues: Plugin {
             state.all.append(value)
             return value
         }
-    }
-
-    /// Warns once per name if a value is already registered with other settings.
-    func warnIfIgnored(_ settings: Settings, of name: String, to logger: Logger) {
-        let registered = state.withLock { $0.byName[name]?.settings }
-        guard let registered, registered != settings else { return }
-        guard ignoredSettingsLog.admits(name) else { return }
-        logger.warning(
-            "Everywhere value is already registered with other settings, which stay in effect; give each value its own name",
-            metadata: [LogKey.cache.rawValue: "\(name)"]
-        )
     }
 
     func handle(_ event: PluginEvent) {

@@ -67,25 +67,16 @@ struct CacheHosting: Plugin {
     func host(_ cache: WireCache) -> UntypedCache? {
         let types = CacheTypes.hosted(fingerprint: cache.type, isVersioned: cache.isVersioned, options: cache.hostOptions)
         guard let name = String(validating: cache.name, as: UTF8.self) else { return nil }
-        var options = CacheOptions(
-            copies: cache.copies,
-            readFrom: cache.quorumSizes?.readFrom ?? 1,
-            ackedBy: cache.ackedBy,
-            nearFor: cache.nearFor.duration,
-            staleFor: cache.staleFor.duration
-        )
-        if let announced = cache.hostOptions {
-            options.adopt(announced, storeBytes: storeBytes)
-        }
+        var options = CacheOptions(hosting: cache.hostOptions.kind, copies: cache.copies)
+        options.adopt(cache, storeBytes: storeBytes)
         options.replaces = replacedName(in: cache, named: name)
-        guard (try? options.validate(cache: name)) != nil, options.quorumSizes == cache.quorumSizes else { return nil }
+        guard (try? options.validate(cache: name, canLoadOwnKeys: false)) != nil else { return nil }
         let isRenamed = options.replaces != nil || !links.names(linkedTo: CacheName.base(of: name)).isEmpty
         guard cache.quorumSizes == nil || cache.hasVersions || isRenamed else { return nil }
         if let known = caches[name]?.descriptor.types {
             // If this peer only hosts the cache and the announced types or options are different, assume that a deploy is changing them,
             // and register the cache again. A relayed announcement may be outdated, so it can only supply options that are still unknown.
-            let suppliesOptions = known.hostOptions == nil && types.hasSameEncoding(as: known)
-            guard types.replaces(known), !cache.isRelayed || suppliesOptions else { return nil }
+            guard types.replaces(known), !cache.isRelayed || known.hostOptions == nil else { return nil }
         }
         let hosted = register(name, options, types)
         return hosted?.descriptor.failure == nil ? hosted : nil
@@ -180,7 +171,7 @@ struct CacheHosting: Plugin {
         }
     }
 
-    /// A peer of 0.6.0 announces that a version replaces its own base name, which must not create a link.
+    /// A cache is never linked to its own name.
     private func replacedName(in cache: WireCache, named name: String) -> String? {
         guard let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty else { return nil }
         return replaced == CacheName.base(of: name) ? nil : replaced
@@ -192,7 +183,16 @@ struct CacheHosting: Plugin {
 }
 
 extension CacheDescriptor {
-    fileprivate var isAnnounced: Bool { failure == nil }
+    /// A hosted cache without announced options only stands for a replaced cache's records in the tier.
+    fileprivate var isAnnounced: Bool { failure == nil && (!types.isHosted || types.hostOptions != nil) }
+}
+
+extension UntypedCache {
+    fileprivate var ownHostOptions: HostOptions {
+        var options = (descriptor.options as? CacheOptions)?.hostOptions(in: entries.store) ?? HostOptions(kind: descriptor.kind)
+        options.failsClosed = descriptor.failsClosed
+        return options
+    }
 }
 
 extension WireCache {
@@ -212,20 +212,17 @@ extension WireCache {
             staleFor: TimeToLive(roundingUp: TimeSpan(options.staleFor)),
             isVersioned: types.isVersioned,
             isRelayed: types.isHosted,
-            replaces: Array((replaces ?? "").utf8)
+            replaces: Array((replaces ?? "").utf8),
+            hostOptions: types.hostOptions ?? cache.ownHostOptions
         )
 
         let inputNames: [String]
         if types.isHosted {
             inputNames = inputs ?? cache.derivedValues.dependencies.announcedInputs(of: cache.name)
-            hostOptions = types.hostOptions
         } else {
             inputNames = inputs ?? cache.derivedValues.dependencies.ownInputs(of: cache.descriptor)
-            hostOptions = (options as? CacheOptions)?.hostOptions(in: cache.entries.store)
-            hostOptions?.requiresTier = cache.classification.failsClosed
         }
         fields = cache.fields.definitions
-        quorumSizes = cache.descriptor.quorumSizes
         hasVersions = cache.descriptor.isVersion || cache.otherVersions.node.hasOtherVersions
         self.inputs = inputNames.map { Array($0.utf8) }
     }

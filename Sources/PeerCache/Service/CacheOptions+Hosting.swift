@@ -2,10 +2,23 @@ internal import PeerCacheEngine
 
 /// Converts between a cache's options and the options that ``CacheHosting`` announces to other peers.
 extension CacheOptions {
+    /// Creates the options of a cache that this peer only stores for others.
+    init(hosting kind: CacheKind, copies: Int) {
+        switch kind {
+        case .reloadable:
+            self.init(.reloadable, ttl: nil, copies: copies)
+        case .cacheOnly:
+            self.init(.cacheOnly, ttl: nil, copies: copies)
+        case .bestEffort:
+            self.init(.bestEffort, ttl: nil, copies: copies)
+        case .strict(let sizes):
+            self = .strict(copies: sizes.copies, readFrom: sizes.readFrom, ackedBy: sizes.ackedBy)
+        }
+    }
+
     func hostOptions(in store: ByteStore) -> HostOptions {
-        var options = HostOptions(bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
-        options.sourceLag = TimeToLive(roundingUp: TimeSpan(sourceLagSetting.explicit ?? .zero))
-        options.presetKind = presetKind
+        var options = HostOptions(kind: kind, bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
+        options.sourceLag = TimeToLive(roundingUp: TimeSpan(sourceLag ?? .zero))
         options.usesReadLeases = usesReadLeases
         if !allowsSecondLoads {
             options.singleLoadTimeout = TimeToLive(roundingUp: TimeSpan(loadTimeout))
@@ -18,11 +31,10 @@ extension CacheOptions {
     }
 
     /// Applies announced options on a peer whose store has the given size.
-    mutating func adopt(_ announced: HostOptions, storeBytes: Int) {
-        presetKind = announced.presetKind
-        if announced.usesReadLeases {
-            enableReadLeases()
-        }
+    mutating func adopt(_ cache: WireCache, storeBytes: Int) {
+        let announced = cache.hostOptions
+        nearFor = announced.usesReadLeases ? nil : cache.nearFor.duration
+        staleFor = cache.staleFor.duration
         if announced.singleLoadTimeout > .zero {
             allowsSecondLoads = false
             loadTimeout = announced.singleLoadTimeout.duration

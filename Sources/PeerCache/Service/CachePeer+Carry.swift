@@ -12,14 +12,14 @@ extension CachePeer {
         if descriptor.types.isVersioned {
             engine.store.setVersioned(index)
         }
-        if descriptor.classification.isDeclaredReloadable {
+        if descriptor.isReloadable {
             // Without room for this, the entries are only evicted later.
             try? engine.store.setReloadable(index)
         }
 
         var definition = CacheDefinition(
             name: local.name,
-            options: CacheOptions(copies: sizes.copies, readFrom: sizes.readFrom, ackedBy: sizes.ackedBy),
+            options: CacheOptions(hosting: .strict(sizes), copies: sizes.copies),
             types: .hosted(fingerprint: descriptor.typeFingerprint, isVersioned: descriptor.types.isVersioned),
             secret: descriptor.secret,
             metrics: metrics.cacheMetrics(local.name)
@@ -46,7 +46,7 @@ extension CachePeer {
         guard replaced.descriptor.failure == nil else { return }
         let store = engine.store
         if replaced.index == cache.index {
-            let mayDropValues = cache.classification.isDeclaredReloadable || replaced.classification.mayDropValues
+            let mayDropValues = cache.descriptor.isReloadable || replaced.descriptor.isReloadable
             if mayDropValues, !cache.descriptor.acceptsFingerprint(types: replaced.descriptor.typeFingerprint) {
                 for slot in Slot.all where !store.isEmpty(slot) {
                     store.dropValues(of: [cache.index: .allValues], in: slot, raisesWatermarks: true)

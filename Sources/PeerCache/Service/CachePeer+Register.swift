@@ -3,7 +3,7 @@ internal import PeerCacheTier
 internal import PeerCacheQuorum
 
 extension CachePeer {
-    /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:replaces:make:)``.
+    /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:differences:make:)``.
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         // A hosted cache is not announced, and is registered on an event loop, which must not wait for the lock.
         if types.isHosted {
@@ -14,22 +14,16 @@ extension CachePeer {
     }
 
     private func findOrCreate(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
-        func replaces(_ existing: CacheTypes) -> Bool {
-            // A session store keeps its own options, because those that another peer has announced may lack read leases.
-            let isAnnouncedSessionStore = existing.isHosted && existing.hasSameEncoding(as: types) && options.usesReadLeases
-            return types.replaces(existing) || (types == .untyped && isAnnouncedSessionStore)
-        }
-
         var index = CacheIndex(0)
         var failure: PeerCacheError?
         var needsNewCache = true
         if let existing = engine.caches[name] {
-            needsNewCache = replaces(existing.descriptor.types)
+            needsNewCache = types.replaces(existing.descriptor.types)
         }
         if needsNewCache {
             // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
             do throws(PeerCacheError) {
-                index = try registerInStore(name, options: options, types: types)
+                index = try registerInStore(name, options: options, types: types, hasLoader: loader != nil)
             } catch {
                 failure = error
             }
@@ -44,7 +38,9 @@ extension CachePeer {
         let secret = quorumSizes == nil ? hashKey.hashSecret(cache: name) : baseSecret
         let replaced = engine.caches[name]
         let hadRenewedEntries = replaced?.descriptor.renewsNearEntries ?? false
-        let (cache, isNew) = engine.caches.register(name, types: types, replaces: replaces) { conflict in
+        let (cache, isNew) = engine.caches.register(name, types: types) { existing in
+            options.differences(from: existing, loader: loader)
+        } make: { conflict in
             var definition = CacheDefinition(
                 name: name,
                 options: options,
@@ -64,20 +60,10 @@ extension CachePeer {
             }
             return engine.makeCache(definition)
         }
-        guard isNew else {
-            if cache.descriptor.failure == nil, cache.descriptor.types == types, !types.isHosted {
-                ignoredSettings.check(options, loader: loader, against: cache, logger: logger)
-            }
-            cache.descriptor.enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
-            return cache
-        }
+        guard isNew else { return cache }
         // The new cache does not send invalidations for the values that other peers have near-cached from the cache that it replaces.
         if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
             engine.coherence.invalidateAll()
-        }
-        // A session store's near-cache entries have another type than those of a typed cache.
-        if replaced?.descriptor.usesReadLeases == true {
-            engine.coherence.near.removeAll()
         }
         if let replaced {
             releaseEntries(of: replaced, succeededBy: cache)
@@ -87,7 +73,7 @@ extension CachePeer {
             engine.links.add(cache)
         }
         recordRelations(of: cache, options: options)
-        logSurprisingOptions(options, of: cache, types: types, loader: loader)
+        warnIfObserverExpectsAudits(of: cache, options: options)
         engine.plugins.send(.cacheAdded(cache))
         updatePlacement(for: cache, types: types)
         return cache
@@ -104,7 +90,7 @@ extension CachePeer {
             definition.observers.append(regions)
         }
         let isWrittenInOtherRegions = regions != nil && isPrimaryBackup && options.sendsRemovalsToRegions
-        definition.hasLaggingSource = isWrittenInOtherRegions || options.sourceLagSetting.explicit != nil
+        definition.hasLaggingSource = isWrittenInOtherRegions || options.sourceLag != nil
     }
 
     /// Records which cache a new cache replaces, and which caches it depends on.
@@ -123,38 +109,13 @@ extension CachePeer {
         }
     }
 
-    /// Logs the options that are valid, but have no effect or an effect that the user may not expect.
-    private func logSurprisingOptions(_ options: CacheOptions, of cache: UntypedCache, types: CacheTypes, loader: ErasedLoader?) {
-        let name = cache.name
-        // A command runs the set-up of its servers, and they do the audits.
-        let isCommand = cluster.isObserver && !configuration.runsServices
-        let expectsAudits = options.audit != .off && !isCommand
-        if expectsAudits, cluster.isObserver {
-            logger.warning(
-                "Cache is not audited on this peer, because an observer owns no keys; register the loader and `audit` on the members",
-                metadata: [LogKey.cache.rawValue: "\(name)"]
-            )
-        } else if expectsAudits, loader == nil {
-            logger.warning(
-                "Cache is not audited on this peer, because it has no loader here; register a loader, or remove `audit`",
-                metadata: [LogKey.cache.rawValue: "\(name)"]
-            )
-        }
-        if cache.descriptor.copiesObjects {
-            logger.notice(
-                "Cached values are objects, so each read decodes a new copy; use structs, or set `sharesObjects` if they are never mutated",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"]
-            )
-        }
-        if options.isImplicitlyStrict, !types.isHosted {
-            logger.notice(
-                """
-                Cache is strict because `ackedBy` equals `copies`, so `update` and `touch` throw; for a fast cache that survives a crash, \
-                use `.sessions(ttl:)` or `.cacheOnly(ttl:)`, and for a strict one, prefer `.strict`
-                """,
-                metadata: [LogKey.cache.rawValue: "\(name)"]
-            )
-        }
+    /// An observer cannot tell whether the members have the same options. A command can, because it runs the set-up of its servers.
+    private func warnIfObserverExpectsAudits(of cache: UntypedCache, options: CacheOptions) {
+        guard options.audit != .off, cluster.isObserver, configuration.runsServices else { return }
+        logger.warning(
+            "Cache is not audited on this peer, because an observer owns no keys; register the loader and `audit` on the members",
+            metadata: [LogKey.cache.rawValue: "\(cache.name)"]
+        )
     }
 
     /// Makes the placement account for a new cache, and announces the cache if this process has registered it.

@@ -4,8 +4,8 @@ internal import PeerCacheQuorum
 /// Checks that this peer can support a new cache's options, and applies them to the store.
 extension CachePeer {
     /// Validates the options, registers the cache in the store, and returns its index there.
-    func registerInStore(_ name: String, options: CacheOptions, types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
-        try options.validate(cache: name)
+    func registerInStore(_ name: String, options: CacheOptions, types: CacheTypes, hasLoader: Bool) throws(PeerCacheError) -> CacheIndex {
+        try options.validate(cache: name, canLoadOwnKeys: hasLoader || cluster.isObserver)
         if let sizes = options.quorumSizes, !cluster.lifecycle.isAlone {
             // A peer that only hosts the cache follows the settings of those that have registered it.
             if !types.isHosted {
@@ -55,7 +55,7 @@ extension CachePeer {
         guard configuration.minimumPeers != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\" is strict (readFrom + ackedBy > copies), and minimumPeers is nil; "
+                "cache \"\(name)\" is strict, and minimumPeers is nil; "
                     + "set \(configuration.settingNames.minimumPeers) to more than half of the peers that you start, so that a "
                     + "partitioned minority cannot form a new cluster"
             )
@@ -64,7 +64,7 @@ extension CachePeer {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\" with copies \(sizes.copies), readFrom \(sizes.readFrom) and ackedBy \(sizes.ackedBy) cannot survive "
-                    + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2"
+                    + "the loss of a peer, and strictResetAfter is nil; set it, or use the quorums of `.strict`"
             )
         }
     }

@@ -20,9 +20,10 @@ public struct CodableStore: Sendable {
     /// - Parameters:
     ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options. `ttl` applies to values that are written without one, and `nearFor` is ignored.
-    public init(_ peer: CachePeer, name: String = "values", options: CacheOptions = .init()) {
-        cache = ByteCache(peer, name, options: options)
+    ///   - options: The cache's options. `ttl` applies to values that are written without one. By default, the values are reloadable, so
+    ///     the application must be able to compute them again, and have no `ttl`. The options for loading and the near cache are refused.
+    public init(_ peer: CachePeer, name: String = "values", options: CacheOptions? = nil) {
+        cache = ByteCache(peer, name, options: options ?? .reloadableWithoutTTL)
     }
 
     /// Returns the value of a key, or nil if it is missing, has expired or cannot be decoded as `type`.

@@ -35,18 +35,13 @@ public struct SessionStore: Sendable {
     /// - Parameters:
     ///   - peer: This process's peer.
     ///   - name: The name of the cache, 1...128 bytes of UTF-8.
-    ///   - options: The cache's options, normally ``CacheOptions/sessions(ttl:)``. `keysAreSecret` and `throwsIfUnreachable` are always on.
-    ///     Setting `nearFor` to zero sends every read to the key's owner, and other values are ignored. In a strict cache, `logIn`,
-    ///     `extend`, `update`, `writeBack` and `setIfAbsent` throw.
-    public init(_ peer: CachePeer, name: String = "sessions", options: CacheOptions) {
-        var options = options
+    ///   - options: The cache's options, which must start from ``CacheOptions/sessions(ttl:)`` or ``CacheOptions/cacheOnly(ttl:)``.
+    ///     Defaults to sessions of 12 hours. `keysAreSecret` is always on. Setting `nearFor` to zero sends every read to the key's owner.
+    ///     Any other `nearFor` is refused, and so are the options for loading.
+    public init(_ peer: CachePeer, name: String = "sessions", options: CacheOptions? = nil) {
+        var options = options ?? .defaultForSessions
         options.keysAreSecret = true
-        options.throwsIfUnreachable = true
-        options.presetKind = .cacheOnly
-        if options.nearFor != .zero {
-            options.enableReadLeases()
-        }
-        cache = ByteCache(peer, name, exactOptions: options)
+        cache = ByteCache(peer, name, options: options, purpose: .sessions)
         logins = UserLogins(cache: cache)
     }
 

@@ -51,7 +51,7 @@ extension CacheOptions {
         if name.utf8.count > CacheName.baseBytesMax {
             return "a cache with a version needs a name of at most \(CacheName.baseBytesMax) bytes"
         }
-        if throwsIfUnreachable || acrossRegions == .values {
+        if preset == .cacheOnly || acrossRegions == .values {
             return "a new version would discard values that exist only in the cache; use nil, and make the new type decode the old values"
         }
         return nil

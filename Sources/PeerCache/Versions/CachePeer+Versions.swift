@@ -2,8 +2,10 @@ package import PeerCacheEngine
 
 /// Maps the application's names of caches to the versions that this process uses.
 extension CachePeer {
-    /// Registers a typed cache under a name that includes its version, if it has one.
+    /// Registers a cache under a name that includes its version, if it has one.
     func registerOwnVersion(of baseName: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
+        var types = types
+        types.version = options.version?.text(inRelease: configuration.release)
         // An invalid version is left out of the name, so that the validation reports it for the name that the application has chosen.
         let hasVersion = options.version != nil && !baseName.isEmpty && options.obstacleToVersions(ofCache: baseName) == nil
         // Other quorum sizes make another version, because peers that disagree on them reject each other's requests.
@@ -11,13 +13,12 @@ extension CachePeer {
         let requestedName = hasVersion ? CacheName.version(id, of: baseName) : baseName
         let name = engine.caches.chooseOwnVersion(requestedName, of: baseName)
 
-        var types = types
-        if let existing = engine.caches[name]?.descriptor.types, !existing.isHosted, existing != .untyped {
-            // A later call gets the existing cache even if it names no version or another one.
+        if let existing = engine.caches[name]?.descriptor.types, existing.isDeclared {
+            // A lookup names no version. Any other difference is reported as one of the options, not of the types.
             types.version = existing.version
         }
         let cache = register(name, options: options, types: types, loader: loader)
-        if cache.classification.isDeclaredReloadable, let replacedName = options.replaces {
+        if cache.descriptor.isReloadable, let replacedName = options.replaces {
             hostIfOnlyInTier(replacedName)
         }
         return cache
@@ -33,8 +34,7 @@ extension CachePeer {
         guard options.quorumSizes == nil else { return nil }
         guard engine.caches[name] == nil else { return places.storeName(of: name) }
         // A removal that is still queued for the retired cache must not reach values that exist only in the cache.
-        let mayBeCacheOnly = CacheClassification.mayBeCacheOnly(options: options, types: types)
-        guard let replacedName = options.replaces, !mayBeCacheOnly else { return nil }
+        guard let replacedName = options.replaces, options.kind == .reloadable else { return nil }
         return places.assignPlace(to: name, replacing: replacedName, kind: kind)
     }
 
@@ -42,7 +42,7 @@ extension CachePeer {
     /// tier, where a rollback would otherwise find values that have missed their invalidations.
     private func hostIfOnlyInTier(_ replacedName: String) {
         guard tier != nil, engine.caches.versions(of: replacedName).isEmpty, engine.caches[replacedName] == nil else { return }
-        _ = register(replacedName, options: CacheOptions(), types: .hosted(fingerprint: 0, isVersioned: false), loader: nil)
+        _ = register(replacedName, options: .reloadableWithoutTTL, types: .hosted(fingerprint: 0, isVersioned: false), loader: nil)
     }
 
     /// Returns the application's cache that invalidations of a name must reach, and the type of its keys. That is the cache with the name,

@@ -6,16 +6,12 @@ extension CachePeer {
 
     /// Returns a cache whose acknowledged writes survive one crash. It bypasses the tier, because the tier could return an old record.
     func leaseCache(_ name: String) -> Cache<String, LeaseRecord> {
+        var options = CacheOptions.cacheOnly()
+        options.nearFor = .zero
+        options.tier = false
+        options.acrossRegions = .nothing
         // Secret keys are left out of the admin page's most-read keys, which the polling of leases would otherwise dominate.
-        let options = CacheOptions(
-            copies: 3,
-            ackedBy: 2,
-            nearFor: .zero,
-            tier: false,
-            acrossRegions: .nothing,
-            keysAreSecret: true,
-            throwsIfUnreachable: true
-        )
+        options.keysAreSecret = true
         return cache(name, key: String.self, value: LeaseRecord.self, options: options)
     }
 }

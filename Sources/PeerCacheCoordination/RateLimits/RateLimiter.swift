@@ -68,7 +68,7 @@ extension CachePeer {
     /// Creates a rate limiter. Limiters with the same name share their counts across the cluster.
     ///
     /// If an argument is invalid, the error is logged, and a later `run()` throws `.invalidConfiguration`. If this peer already has a
-    /// limiter with this name and other settings, a warning is logged.
+    /// limiter with this name and another limit or period, a warning is logged. With another `memoryMax`, `run()` throws.
     ///
     /// - Parameters:
     ///   - name: The name of the limiter, 1...100 bytes of UTF-8.
@@ -95,14 +95,18 @@ extension CachePeer {
 
         let defaultBytesMax = max(ByteStore.quotaMin, memoryBytes / 32)
         let bytesMax = memoryMax?.bytes ?? defaultBytesMax
-        var options = CacheOptions(nearFor: .zero, memoryMax: .bytes(bytesMax), tier: false, acrossRegions: .nothing)
+        var options = CacheOptions.bestEffort()
+        options.nearFor = .zero
+        options.memoryMax = .bytes(bytesMax)
+        options.tier = false
+        options.acrossRegions = .nothing
         options.announcesMemoryMax = true
 
         let plugin = engine.plugins.first { RateLimitServer(callers: engine.callers) }
         let counts = cache(RateLimitServer.cachePrefix + name, key: UInt64.self, value: ByteBuffer.self, options: options)
         let local = plugin.limiters.state(named: name) { LocalCounts() }
 
-        let settings = "\(limit) per \(period), key \(Key.self), memoryMax \(bytesMax) bytes"
+        let settings = "\(limit) per \(period), key \(Key.self)"
         plugin.firstSettings.check(settings, name: name, logger: logger)
         return RateLimiter(limit: max(0, limit), period: validPeriod, client: RateLimitClient(cache: counts.untyped, local: local))
     }

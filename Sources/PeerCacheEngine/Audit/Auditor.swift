@@ -182,7 +182,7 @@ package final class Auditor: Sendable {
         guard comparer.differs(entry, from: source) else { return }
         var grace = schedule.grace
         if cache.hasLaggingSource {
-            grace += cache.options.sourceLag
+            grace += cache.options.effectiveSourceLag
         }
         let dueAt = now + TimeSpan(grace).roundedUpToMilliseconds
         enqueue(Suspect(key: key, stamp: entry.stamp, source: source, placement: placement, dueAt: dueAt))

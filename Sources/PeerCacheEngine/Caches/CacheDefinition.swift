@@ -15,7 +15,7 @@ package struct CacheDefinition {
     package var strictSupport: (any StrictCacheSupport)?
     package var backingStore: (any BackingStore)?
     package var observers: [any WriteObserver] = []
-    /// Whether a change may take up to ``CacheSettings/sourceLag`` to reach the data source that the loader reads.
+    /// Whether a change may take up to ``CacheSettings/effectiveSourceLag`` to reach the data source that the loader reads.
     package var hasLaggingSource = false
     /// The ``CacheDescriptor/readerWait`` of the registration that this one replaces.
     package var replacedReaderWait: ReaderWait?

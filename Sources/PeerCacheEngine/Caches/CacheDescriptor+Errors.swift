@@ -70,8 +70,7 @@ extension CacheDescriptor {
     package var updateUnsupportedError: EngineError {
         EngineError(
             .invalidConfiguration,
-            "Cache \"\(name)\" is strict (readFrom + ackedBy > copies), so it does not support atomic updates. Use a fast cache "
-                + "for values that are updated in place, with copies 3 and ackedBy 2 if they must survive a crash."
+            "Cache \"\(name)\" is strict, so it does not support atomic updates. Use `.cacheOnly()` for values that are updated in place."
         )
     }
 

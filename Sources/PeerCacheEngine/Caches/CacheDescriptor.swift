@@ -25,11 +25,12 @@ package final class CacheDescriptor: Sendable {
     package let failure: (any Error)?
 
     package let options: any CacheSettings
-    /// These three are copied from `options`, because every request reads them and access through the existential is slow.
+    /// These four are copied from `options`, because every request reads them and access through the existential is slow.
+    package let kind: CacheKind
     package let copies: Int
     package let ackedBy: Int
     let ttl: Duration?
-    /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
+    /// The quorum sizes of a strict cache. This is `nil` for a primary-backup cache, and on a standalone test peer, which has no voters.
     package let quorumSizes: QuorumSizes?
     /// Whether the near cache is used. It is off after a failed registration, because existing entries may have a different value type.
     package let usesNear: Bool
@@ -39,8 +40,8 @@ package final class CacheDescriptor: Sendable {
     let nearFor: TimeSpan
     /// How a change waits for the peers that have near-cached the old value, or `nil` if it does not.
     package let readerWait: ReaderWait?
-    /// Whether values are mutable objects, in which case each reader gets its own instance.
-    package let copiesObjects: Bool
+    /// Whether readers may share a value that contains objects.
+    package let sharesObjects: Bool
     /// The stale window: how long a value is kept after it expires.
     package let staleWindow: TickSpan
     /// The point in a value's lifetime after which a read triggers a refresh, or `nil` if values are not refreshed.
@@ -55,9 +56,7 @@ package final class CacheDescriptor: Sendable {
     /// The threads that the backing store needs, or `nil` if the cache has no such store.
     let backingStoreThreads: TaskOwner.Threads?
     package let hasLaggingSource: Bool
-    package let classification: CacheClassification
-    /// This is enabled if any registration enables it. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
-    private let hasSecretKeys: Atomic<Bool>
+    package let keysAreSecret: Bool
 
     init(_ definition: CacheDefinition, cluster: Cluster) {
         name = definition.name
@@ -67,7 +66,7 @@ package final class CacheDescriptor: Sendable {
         index = definition.index
         types = definition.types
         typeFingerprint = definition.types.fingerprint
-        isUntyped = definition.types == .untyped
+        isUntyped = definition.types.isUntyped
         secret = definition.secret
         baseSecret = definition.baseSecret
         fenceSalt = isVersion && definition.strictSupport != nil ? publicHash(name) : 0
@@ -78,6 +77,7 @@ package final class CacheDescriptor: Sendable {
 
         let options = definition.options
         self.options = options
+        kind = options.kind
         copies = options.copies
         ackedBy = options.ackedBy
         ttl = options.ttl
@@ -97,7 +97,7 @@ package final class CacheDescriptor: Sendable {
         } else {
             readerWait = definition.replacedReaderWait
         }
-        copiesObjects = types.hasObjects && !options.sharesObjects
+        sharesObjects = options.sharesObjects
         staleWindow = options.staleWindow
         jitter = Jitter(options.ttlJitter)
         // The extra second lets the owner report that the load has timed out before the request itself does.
@@ -105,8 +105,7 @@ package final class CacheDescriptor: Sendable {
         loadWaitPolicy = options.allowsSecondLoads ? .unlessSick : .unlessUnresponsive()
         backingStoreThreads = definition.backingStore?.threads
         hasLaggingSource = definition.hasLaggingSource
-        hasSecretKeys = Atomic(options.keysAreSecret)
-        classification = CacheClassification(definition)
+        keysAreSecret = options.keysAreSecret
 
         if let loader = definition.loader {
             let keepsOldValues = options.staleWindow > .zero || options.refreshAt != nil
@@ -119,20 +118,7 @@ package final class CacheDescriptor: Sendable {
         }
     }
 
-    package var kind: CacheKind { classification.kind }
     package var isStrict: Bool { quorumSizes != nil }
-    package var keysAreSecret: Bool { hasSecretKeys.load(ordering: .relaxed) }
-
-    /// Enables the two options that session stores need for safety. They are the only options that an untyped registration can change on an
-    /// existing cache. This also applies if only other peers have registered that cache.
-    package func enableOptions(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
-        if keysAreSecret {
-            hasSecretKeys.store(true, ordering: .relaxed)
-        }
-        if throwsIfUnreachable {
-            classification.enableThrowsIfUnreachable()
-        }
-    }
 
     /// Whether expired values and cached absences matter to a load. This peer can rule that out only for a loader that it knows.
     func keepsOldResults(for runner: LoadRunner) -> Bool {
@@ -177,7 +163,7 @@ package final class CacheDescriptor: Sendable {
         if fingerprint == typeFingerprint || fingerprint == 0 || typeFingerprint == 0 {
             return true
         }
-        return classification.isDeclaredCacheOnly && !types.isVersioned
+        return kind == .cacheOnly && !types.isVersioned
     }
 
     /// Returns the value's source version, or 0 if the cache is not versioned.

@@ -17,8 +17,6 @@ package final class CacheEntries: Sendable {
 
     /// This is `nil` unless the cache has source versions.
     let knownVersions: KnownVersions?
-    /// Keeps concurrent writers from contending for the classification's reference count. Measured with the `owned` benchmark.
-    private let hasNotedWrite = Atomic(false)
 
     init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore) {
         self.cluster = cluster
@@ -143,7 +141,6 @@ package final class CacheEntries: Sendable {
 
     /// Stores content under a new stamp. `makeStamp` receives the key's latest known stamp, and can return `nil` to cancel the write.
     package func write(_ content: ContentView, to key: KeyView, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
-        noteIfWritten(content)
         let id = cache.id(key.hash)
         let now = clock.tick()
         return switch trackingVersion(of: content, for: key) {
@@ -159,23 +156,8 @@ package final class CacheEntries: Sendable {
 
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
-        noteIfWritten(content)
-        return applyToStore(content, to: key, stamp: stamp)
-    }
-
-    private func noteIfWritten(_ content: ContentView) {
-        guard case .value(_, _, .explicit, _) = content, !hasNotedWrite.load(ordering: .relaxed) else { return }
-        cache.classification.noteWrite()
-        hasNotedWrite.store(true, ordering: .relaxed)
-    }
-
-    private func applyToStore(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = cache.id(key.hash)
         let now = clock.tick()
-        // A fill is normally a loaded value, so it shows that the cache has a loader. But values from a backing store are fills too.
-        if case .value(_, _, .fill, _) = content, !cache.hasBackingStore {
-            cache.classification.noteLoad()
-        }
         return switch trackingVersion(of: content, for: key) {
         case .value(let value, let ttl, let kind, let tags):
             store.apply(id, key.bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: kind, now: now)
@@ -201,7 +183,7 @@ package final class CacheEntries: Sendable {
             let version = SourceVersion.read(value) ?? 0
             knownVersions.record(version, of: key.hash, at: cluster.time)
             // A value that cannot be loaded again must keep its TTL.
-            guard kind != .fill, cache.classification.isReloadable else { return content }
+            guard kind != .fill, cache.isReloadable else { return content }
             guard let limit = knownVersions.lifetime(of: version, for: key.hash, at: cluster.time)?.duration else { return content }
             return .value(value, ttl: min(ttl ?? limit, limit), kind, tags: tags)
         }
@@ -223,7 +205,7 @@ package final class CacheEntries: Sendable {
         let result: WriteResult = key.withView { key in
             found.bytes.withUnsafeReadableBytes { value in
                 found.tags.bytes.withUnsafeBytes { tags in
-                    applyToStore(.value(value, ttl: ttl, kind, tags: tags), to: key, stamp: found.stamp)
+                    apply(.value(value, ttl: ttl, kind, tags: tags), to: key, stamp: found.stamp)
                 }
             }
         }

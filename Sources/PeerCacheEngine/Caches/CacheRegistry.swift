@@ -134,7 +134,7 @@ package final class CacheRegistry: Sendable {
         state.withLock { $0.byName[$0.ownVersions[baseName] ?? baseName] }
     }
 
-    /// Records the application's version of a cache, and returns it. As with all options, the first registration stays in effect.
+    /// Records the application's version of a cache, and returns it. The first registration stays in effect.
     package func chooseOwnVersion(_ name: String, of baseName: String) -> String {
         state.withLock { state in
             guard let chosen = state.ownVersions[baseName] else {
@@ -183,44 +183,29 @@ package final class CacheRegistry: Sendable {
         return min(cache.descriptor.ackedBy, announced ?? cache.descriptor.ackedBy)
     }
 
-    /// Returns the cache with this name if its types match, and otherwise adds a new cache. If the existing cache is untyped, or was
-    /// registered only by other peers, the new cache replaces it.
+    /// Returns the cache with this name if it matches, and otherwise adds a new cache. See ``CacheTypes/replaces(_:)`` for the
+    /// registrations that take the place of an existing cache. Any other that does not match gets a cache whose calls throw.
     /// - Parameters:
-    ///   - replaces: Returns whether the new cache takes the place of one with these types.
+    ///   - differences: Returns the settings in which the registration differs from an existing cache with the same types.
     ///   - make: Creates the cache while the registry is locked. It receives an error if an existing registration conflicts.
     package func register(
         _ name: String,
         types: CacheTypes,
-        replaces: (CacheTypes) -> Bool,
+        differences: (CacheDescriptor) -> [String],
         make: (EngineError?) -> UntypedCache
     ) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
             if let existing = state.byName[name] {
-                // Swift compares strings by canonical equivalence, but peers compare the bytes of a name.
-                guard existing.descriptor.nameBytes.elementsEqual(name.utf8) else {
-                    let message =
-                        "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
-                    return (make(EngineError(.incompatibleCache, message)), false)
+                if let conflict = Self.conflict(of: name, types: types, with: existing.descriptor, differences: differences) {
+                    let error = EngineError(.incompatibleCache, "Cache \"\(CacheName.base(of: name))\" is already registered \(conflict).")
+                    state.firstError = state.firstError ?? error
+                    return (make(error), false)
                 }
-                let existingTypes = existing.descriptor.types
-                if !replaces(existingTypes) {
-                    if existingTypes == types || types == .untyped {
-                        return (existing, false)
-                    }
-                    let message =
-                        "Cache \"\(name)\" (\(types)) is already registered with different types (\(existingTypes)). Use another name."
-                    return (make(EngineError(.incompatibleCache, message)), false)
-                }
+                guard types.replaces(existing.descriptor.types) else { return (existing, false) }
             }
 
             let cache = make(nil)
-            // Safety options that an earlier registration has enabled stay enabled.
-            if let replaced = state.byName.updateValue(cache, forKey: name) {
-                cache.descriptor.enableOptions(
-                    keysAreSecret: replaced.descriptor.keysAreSecret,
-                    throwsIfUnreachable: replaced.classification.throwsIfUnreachable
-                )
-            }
+            state.byName[name] = cache
             if let failure = cache.descriptor.failure {
                 state.firstError = state.firstError ?? failure
                 return (cache, false)
@@ -228,6 +213,26 @@ package final class CacheRegistry: Sendable {
             state.activate(cache, named: name)
             return (cache, true)
         }
+    }
+
+    /// Describes how an existing cache conflicts with a registration of its name, and the remedy. Returns `nil` if it does not.
+    private static func conflict(
+        of name: String,
+        types: CacheTypes,
+        with existing: CacheDescriptor,
+        differences: (CacheDescriptor) -> [String]
+    ) -> String? {
+        // Swift compares strings by canonical equivalence, but peers compare the bytes of a name.
+        guard existing.nameBytes.elementsEqual(name.utf8) else {
+            return "under another Unicode form of the same name. Use the same form for both"
+        }
+        guard types.isDeclared, existing.types.isDeclared else { return nil }
+        guard types == existing.types else {
+            return "with different types (\(existing.types), not \(types)). Use another name"
+        }
+        let settings = existing.failure == nil ? differences(existing) : []
+        guard !settings.isEmpty else { return nil }
+        return "with other settings (\(settings.joined(separator: ", "))). Give each cache its own name, or register it once and pass it on"
     }
 
     /// The strict caches that this peer knows with other options, and whose entries it only passes on from one voter to the next.

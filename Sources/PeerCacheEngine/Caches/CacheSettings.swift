@@ -1,10 +1,9 @@
 /// The cache options that lower-level modules need. `CacheOptions` in the `PeerCache` module implements and documents them.
 package protocol CacheSettings: Sendable {
+    var kind: CacheKind { get }
     var ttl: Duration? { get }
     var ttlJitter: Double { get }
     var copies: Int { get }
-    var ackedBy: Int { get }
-    var quorumSizes: QuorumSizes? { get }
     var effectiveNearFor: Duration { get }
     var usesReadLeases: Bool { get }
     var nearSampling: Int { get }
@@ -17,13 +16,18 @@ package protocol CacheSettings: Sendable {
     var staleWindow: TickSpan { get }
     var softTimeout: Duration? { get }
     var absentFor: Duration { get }
-    var sourceLag: Duration { get }
+    var effectiveSourceLag: Duration { get }
     var sendsRemovalsToRegions: Bool { get }
     var sendsValuesToRegions: Bool { get }
     var replaces: String? { get }
     var inputNames: [String] { get }
     var auditSchedule: AuditSchedule? { get }
     var keysAreSecret: Bool { get }
-    var throwsIfUnreachable: Bool { get }
-    var presetKind: CacheKind? { get }
+}
+
+extension CacheSettings {
+    /// The number of replicas, including the owner, that store a write before it returns.
+    package var ackedBy: Int { kind.ackedBy(copies: copies) }
+    /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
+    package var quorumSizes: QuorumSizes? { kind.quorumSizes }
 }

@@ -65,7 +65,6 @@ package final class UntypedCache: Sendable {
 
     package var name: String { descriptor.name }
     package var baseName: String { descriptor.baseName }
-    package var classification: CacheClassification { descriptor.classification }
     package var index: CacheIndex { descriptor.index }
     package var loadsRunning: Int { keyLoader.loads.count + fallbackLoader.fallbackLoads.count }
     var queues: [any WaitQueue] { [keyLoader.loads, fallbackLoader.fallbackLoads, owner.updateQueue] }

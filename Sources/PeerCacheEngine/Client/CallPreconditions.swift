@@ -53,7 +53,7 @@ package final class CallPreconditions: Sendable {
 
     /// A group that is too small cannot tell what the missing instances have stored or removed.
     private func checkRequiredPeers() throws {
-        guard requiresOtherPeers, cache.classification.failsClosed, let shortage = cluster.peerShortage else { return }
+        guard requiresOtherPeers, cache.failsClosed, let shortage = cluster.peerShortage else { return }
         throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(shortage). Start more instances, or check the peer port.")
     }
 

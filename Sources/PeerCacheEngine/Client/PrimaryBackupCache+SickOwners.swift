@@ -2,7 +2,7 @@
 extension PrimaryBackupCache {
     /// Whether this read takes a replica's value, or a miss, instead of waiting for a slow owner.
     func acceptsFallbackReads(_ intent: ReadIntent) -> Bool {
-        intent.freshness == .configured && cache.classification.acceptsFallbackReads
+        intent.freshness == .configured && cache.acceptsFallbackReads
     }
 
     /// Returns how long a read waits for a sick peer.

@@ -77,11 +77,9 @@ package final class PrimaryBackupCache: Consistency {
         }
     }
 
-    private var requiresResponse: Bool { cache.classification.requiresResponse }
-
     /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered(_ key: HashedKey, after refusal: Refusal?) throws {
-        if requiresResponse {
+        if cache.failsClosed {
             let reason = unservedReason(of: key, after: refusal)
             throw EngineError(.peerUnreachable, cluster.explain("Cache \"\(cache.name)\": no replica served the key. \(reason)."))
         }
@@ -163,13 +161,13 @@ package final class PrimaryBackupCache: Consistency {
             guard let found = keyOwner.readAsPreviousOwner(key) else { return .failed(event) }
             return .done(.found(found))
         // An owner that is shutting down will soon have a successor.
-        case .rejected(.shuttingDown) where requiresResponse && !intent.callerCanLoad:
+        case .rejected(.shuttingDown) where cache.failsClosed && !intent.callerCanLoad:
             refusal = Refusal(by: owner, reason: .shuttingDown)
             return .failed(.refused(hasSamePlacement: true))
         case .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
             return .done(nil)
         // An owner that still sends anything may have acknowledged a logout that its replicas lack.
-        case .unanswered(.timedOut) where !policy.hasFallback && requiresResponse && cluster.health[owner] != .unresponsive:
+        case .unanswered(.timedOut) where !policy.hasFallback && cache.failsClosed && cluster.health[owner] != .unresponsive:
             let cause = SlowOwnerError()
             throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(cause) (\(cluster.describe(owner))).", underlying: cause)
         // A stalled owner would have answered a hit, so a replica can only have an older value.

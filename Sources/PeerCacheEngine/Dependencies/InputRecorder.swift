@@ -159,7 +159,7 @@ package final class InputRecorder: Sendable {
                 state.limitTTL(to: input.ttl)
             }
             if tracker.cache.hasLaggingSource {
-                state.sourceLag = max(state.sourceLag, options.sourceLag)
+                state.sourceLag = max(state.sourceLag, options.effectiveSourceLag)
             }
         }
     }

@@ -63,7 +63,7 @@ package final class InputTracker: Sendable {
         guard let dependent = LoadContext.current?.tracker, dependent.cache.name != cache.name, !dependent.cache.isStrict else { return }
         guard !dependent.cache.options.inputNames.contains(cache.baseName) else { return }
         // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, which cannot be listed either.
-        guard !dependencyNode.isInternal.load(ordering: .relaxed), cache.types != .untyped else { return }
+        guard !dependencyNode.isInternal.load(ordering: .relaxed), !cache.isUntyped else { return }
         dependent.warnOnce(.unlistedInput(name: cache.baseName))
     }
 

@@ -89,21 +89,17 @@ final class InvalidationLog: Sendable {
         }
     }
 
+    /// A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
+    private var droppableCaches: [UntypedCache] {
+        caches.all.filter { $0.descriptor.kind == .reloadable }
+    }
+
     /// Queues the invalidations that the other group has not seen. Each is repeated only once, however many members that group has.
     /// - Parameters:
     ///   - separation: The time since which the groups have been separate, by the clock of either group.
     ///   - isYounger: Whether the other group's values win. Invalidations of any age then count, and a discarded one clears its cache.
     func repeatInvalidations(since separation: ClockReading, isYounger: Bool) {
-        // A repetition also removes later values, so these must be reloadable. The quorums of a strict cache do not rely on clocks.
-        let reloadable = caches.all.filter { $0.descriptor.kind == .reloadable }
-        repeatInvalidations(in: reloadable, since: separation, isYounger: isYounger)
-    }
-
-    private var droppableCaches: [UntypedCache] {
-        caches.all.filter { $0.descriptor.kind == .reloadable && $0.classification.mayDropValues }
-    }
-
-    private func repeatInvalidations(in affected: [UntypedCache], since separation: ClockReading, isYounger: Bool) {
+        let affected = droppableCaches
         let separatedFor = cluster.time - separation.earlier(by: ClusterTime.offsetMax).time
         let period: TimeSpan = isYounger ? separatedFor : min(separatedFor, ByteStore.tombstoneLifetime)
         let start = ClusterClock.monotonicNow - period
@@ -128,7 +124,7 @@ final class InvalidationLog: Sendable {
             let mayServeThisProcess = ownStart.map { member.record.started < $0 } ?? true
             guard mayServeThisProcess, before?.status.isPresent != true else { continue }
             // The member may only have been paused, so no written value may be lost.
-            repeatInvalidations(in: droppableCaches, since: before?.since ?? member.record.started, isYounger: false)
+            repeatInvalidations(since: before?.since ?? member.record.started, isYounger: false)
         }
     }
 

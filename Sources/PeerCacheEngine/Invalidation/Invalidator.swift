@@ -146,13 +146,13 @@ package final class Invalidator: Sendable {
             try await confirmClearThroughMembers(upTo: stamp, until: deadline)
             return
         }
-        guard cache.classification.requiresTier, let tier = bulkRemover.backingStore else { return }
+        guard cache.requiresTier, let tier = bulkRemover.backingStore else { return }
         guard await tier.confirmClear(upTo: stamp) else { throw cache.missingFromTierError(at: stamp) }
     }
 
     /// An observer has no connection to the tier. It asks all members, because one that does not know the cache acknowledges anyway.
     private func confirmClearThroughMembers(upTo stamp: Stamp, until deadline: MonotonicTime) async throws {
-        guard cache.kind == .cacheOnly, cache.classification.requiresResponse else { return }
+        guard cache.failsClosed else { return }
         let message = cache.message(.clear(upTo: stamp, RemovalScope(confirmsTier: true)))
         for member in cluster.routing.placement.members {
             let timeout = RequestTimeout(cluster.makeDeadline(at: deadline))

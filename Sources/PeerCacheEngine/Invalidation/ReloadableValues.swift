@@ -1,7 +1,7 @@
 /// Drops this peer's reloadable values when it may have missed invalidations (`membership.md, "Peers in doubt"`).
 ///
 /// Unlike `removeAll`, a drop keeps the tombstones, and is not sent to other members, the tier or other regions. Loads that overlap it
-/// store nothing. ``CacheClassification/dropScope`` chooses the entries.
+/// store nothing. ``CacheDescriptor/dropScope`` chooses the entries.
 final class ReloadableValues: Sendable {
     private let store: ByteStore
     private let caches: CacheRegistry
@@ -43,7 +43,7 @@ final class ReloadableValues: Sendable {
 
             var scopes: [CacheIndex: ByteStore.DropScope] = [:]
             for cache in candidates where store.usage(of: cache.index).entries > 0 {
-                scopes[cache.index] = cache.classification.dropScope
+                scopes[cache.index] = cache.descriptor.dropScope
             }
             if !scopes.isEmpty {
                 for slot in Slot.all {

@@ -27,6 +27,8 @@ package struct ErasedLoader: Sendable {
     var returnsLoaded = false
     /// The maximum number of keys in one call to the application's loader.
     package var batchSize = 1
+    /// The file and line at which the application has passed the loader. Closures cannot be compared, so this identifies the loader.
+    package var callSite = ""
     /// The batcher, if the application's loader loads many keys in one call.
     package var batcher: (any KeyBatcher)?
     /// Returns whether two different encodings stand for equal values. Only audits call this.

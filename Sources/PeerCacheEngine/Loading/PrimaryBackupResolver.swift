@@ -67,10 +67,6 @@ final class PrimaryBackupResolver: MissResolver {
         guard replicator.isServing(key.hash) || canLoad else { return .notServing }
         let tierResult = await readThrough(key, lease, callerCanLoad: canLoad)
         if case .found(let found) = tierResult {
-            // The cache is reloadable even if the tier has answered every `getOrLoad` so far.
-            if sourceLoader.canLoad(lease.stamp) {
-                cache.classification.noteLoad()
-            }
             return .value(found)
         }
 
@@ -184,12 +180,12 @@ final class PrimaryBackupResolver: MissResolver {
         guard let backingStore, lease.replaced == .zero else { return .skipped }
         // The tier's value may be older than a peer in doubt allows. Other caches still read it, because it may be the only copy
         // of a written value, which a load would replace.
-        if cluster.isInDoubt, cache.classification.mayDropValues {
+        if cluster.isInDoubt, cache.isReloadable {
             return .skipped
         }
-        let unanswered: TierResult = cache.classification.requiresTier ? .unavailable : .skipped
+        let unanswered: TierResult = cache.requiresTier ? .unavailable : .skipped
         guard replicator.isServing(key.hash) else { return unanswered }
-        let canReload = callerCanLoad || cache.classification.mayDropValues
+        let canReload = callerCanLoad || cache.isReloadable
         switch await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp, canReload: canReload) {
         case .found(var found, let ttl):
             // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.

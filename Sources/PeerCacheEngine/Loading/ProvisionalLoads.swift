@@ -61,7 +61,7 @@ final class ProvisionalLoads: Sendable {
     /// Returns when the data source will have the changes that were made before a load.
     /// - Parameter latest: The key's latest known stamp. It outlasts evictions and handoffs, because it falls back to the watermark.
     private func recordLoad(of key: HashedKey, stamp: Stamp, tags: ValueTags, after latest: Stamp) -> WallTime {
-        let lag = TimeSpan(cache.options.sourceLag).roundedUpToMilliseconds
+        let lag = TimeSpan(cache.options.effectiveSourceLag).roundedUpToMilliseconds
         let tagLog = entries.store.tagLog
         let hasRemovedTag = tagLog.mayBeRemoved(tags, in: cache.index, loadedAt: stamp.clock.earlier(by: lag))
         let tagChange = hasRemovedTag ? tagLog.latestClock(in: cache.index) : .zero

@@ -72,7 +72,7 @@ package final class SourceLoader: Sendable {
 
     /// Returns the longest TTL of a result whose invalidation this peer may miss. Unlike a drop, it also applies in the tier.
     private func ttlInDoubt(ofLoadFrom generation: UInt64) -> Duration? {
-        guard cache.classification.dropScope != nil else { return nil }
+        guard cache.dropScope != nil else { return nil }
         if reloadableValues.wereDropped(since: generation) {
             return Duration.zero
         }
@@ -247,11 +247,15 @@ package final class SourceLoader: Sendable {
         )
     }
 
-    /// Tells the store that the cache's values can be loaded again. If the store has no room to record that, the next tick tries again.
+    /// Tells the store whether the cache's values can be loaded again. Every tick does so, because the store may have had no room to record
+    /// that, and because an earlier registration of the name may have had another kind.
     func tick() {
         recentFailures.removeExpired()
-        if cache.failure == nil, cache.classification.isReloadable {
+        guard cache.failure == nil else { return }
+        if cache.isReloadable {
             try? store.setReloadable(cache.index)
+        } else {
+            store.clearReloadable(cache.index)
         }
     }
 }

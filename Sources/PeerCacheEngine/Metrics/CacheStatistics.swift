@@ -93,7 +93,6 @@ package final class CacheStatistics: Sendable {
     /// Counts a call of the loader or of a `getOrLoad` closure, and returns its start.
     package func beginLoad() -> MonotonicTime {
         counters.add(.loads)
-        cache.classification.noteLoad()
         return ClusterClock.monotonicNow
     }
 

@@ -10,6 +10,7 @@ package final class NearEntries: Sendable {
     private let validator: NearValidator
 
     package let decodedSize = DecodedSize()
+    package let copiedObjectsLog = CopiedObjectsLog()
     let sampler: NearSampler
 
     init(

@@ -23,18 +23,14 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         // An owner relies on the end of a read lease, however far the coarse clock is behind.
         usesReadLeases ? .max : Self.coarseClockMargin
     }
-    /// Whether the near cache is enabled and stores decoded values.
-    @usableFromInline package let storesDecodedValues: Bool
-    /// Whether the near cache is enabled and stores encoded values, so that each reader decodes its own object.
-    @usableFromInline package let storesEncodedValues: Bool
+    @usableFromInline package let isEnabled: Bool
 
     package init(_ untyped: UntypedCache) {
         store = .passUnretained(untyped.nearCache.near)
         counters = .passUnretained(untyped.statistics.counters.storage)
         secret = untyped.descriptor.secret.address
         cache = untyped.index.value
-        storesDecodedValues = untyped.descriptor.usesNear && !untyped.descriptor.copiesObjects
-        storesEncodedValues = untyped.descriptor.usesNear && untyped.descriptor.copiesObjects
+        isEnabled = untyped.descriptor.usesNear
         nearCache = .passUnretained(untyped.nearCache)
         sampleThreshold = untyped.nearCache.sampler.threshold
         usesReadLeases = untyped.descriptor.usesReadLeases
@@ -45,6 +41,8 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     package struct Hit {
         @usableFromInline package let object: UnsafeRawPointer
         fileprivate let readerSlot: NearReaders.ReaderSlot?
+        /// Whether the object is an ``EncodedNearBox``.
+        @usableFromInline package let isEncoded: Bool
     }
 
     /// Returns the key's near-cache entry, or `nil` on a miss. Copy the value and call ``leave(_:)`` immediately, without suspending or
@@ -59,8 +57,10 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         let now = ClusterClock.coarseNow
         let hash = HashSecret.hash(key, secretAt: secret)
         guard let entry = store._withUnsafeGuaranteedRef({ $0.enter(hash: hash, cache: cache, key: key) }) else { return nil }
-        let hit = Hit(object: entry.object, readerSlot: entry.readerSlot)
-        let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
+        let object = Unmanaged<NearObject>.fromOpaque(entry.object)
+        let isEncoded = object._withUnsafeGuaranteedRef { type(of: $0) == EncodedNearBox.self }
+        let hit = Hit(object: entry.object, readerSlot: entry.readerSlot, isEncoded: isEncoded)
+        let hasRemovedTag = object._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
         if hasRemovedTag {
             leave(hit)
             return nil

@@ -9,7 +9,7 @@ extension KeyOwner {
     package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0, callerCanLoad: Bool = false) async -> VersionedValue? {
         if checksTierBeforeUpdates {
             let hasAnswered = await discardValueIfSuperseded(at: key)
-            if !hasAnswered, cache.classification.requiresTier, !callerCanLoad {
+            if !hasAnswered, cache.requiresTier, !callerCanLoad {
                 updateQueue.release(key.bytes, updateLock)
                 return nil
             }

@@ -95,7 +95,7 @@ extension KeyOwner {
             next(stored)
             return
         }
-        let isRequired = cache.classification.requiresTier
+        let isRequired = cache.requiresTier
         tier.whenWritten(OwnedKey(key, of: cache)) { isWritten in
             let needsValue = isRequired && !stored.isRemoval
             let isDropped = needsValue && tier.mayHaveDroppedValue(hash: key.hash, writtenAt: stored.stamp)

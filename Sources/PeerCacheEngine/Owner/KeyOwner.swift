@@ -78,7 +78,7 @@ package final class KeyOwner: Sendable {
         if let reason = replicator.refusalReason(for: key.hash) {
             return reason
         }
-        return cache.classification.requiresTier ? .tierUnavailable : nil
+        return cache.requiresTier ? .tierUnavailable : nil
     }
 
     package func storedValue(_ key: HashedKey, sizes: CacheEntries.Sizes = .all) -> FoundValue? {

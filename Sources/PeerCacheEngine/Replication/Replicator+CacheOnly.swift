@@ -2,7 +2,7 @@
 extension Replicator {
     /// The primary-backup caches that have neither a data source nor a backing store.
     var cacheOnlyCaches: [UntypedCache] {
-        caches.all.filter { $0.descriptor.kind == .cacheOnly && !$0.descriptor.hasBackingStore }
+        caches.all.filter { $0.descriptor.holdsLastCopies && !$0.descriptor.hasBackingStore }
     }
 
     /// The primary-backup caches whose values can be read again from a data source or a backing store.

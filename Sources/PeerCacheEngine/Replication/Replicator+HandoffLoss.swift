@@ -30,7 +30,7 @@ extension Replicator {
         guard let receipts = handoffReceipts.withLock({ $0 }) else { return (0, 0) }
         let routing = cluster.routing
         let primaryBackupCaches = caches.all.filter { !$0.descriptor.isStrict && !cacheNames.contains($0.name) }
-        let cacheOnlyIndices = primaryBackupCaches.filter { $0.descriptor.kind == .cacheOnly }.map(\.index)
+        let cacheOnlyIndices = primaryBackupCaches.filter(\.descriptor.holdsLastCopies).map(\.index)
         var total = 0
         var cacheOnly = 0
         for slot in Slot.all where hasReplica(slot) && !store.isEmpty(slot) {

@@ -76,7 +76,7 @@ extension Replicator {
                 copies: cache.descriptor.options.copies,
                 ackedBy: caches.lowestAckedBy(of: cache),
                 quorumSizes: cache.descriptor.quorumSizes,
-                isReloadable: cache.classification.isReloadable,
+                isReloadable: cache.descriptor.isReloadable,
                 secret: cache.descriptor.secret
             )
         }
@@ -97,7 +97,7 @@ extension Replicator {
 
     /// Returns the primary-backup caches whose values another peer stores in other types, unless those values cannot be loaded again.
     func cachesWithOtherTypes(at other: PeerID) -> [UntypedCache] {
-        let reloadable = caches.all.filter { $0.descriptor.kind == .reloadable && $0.classification.mayDropValues }
+        let reloadable = caches.all.filter { $0.descriptor.kind == .reloadable }
         return reloadable.filter { caches.announcements.hasOtherTypes(other, than: $0.descriptor) }
     }
 

@@ -50,12 +50,12 @@ final class Resumption: Sendable {
 
     /// Whether the owner must refuse to read a cache, because only the tier can tell whether its values have been removed.
     func withholdsValues(of cache: CacheDescriptor) -> Bool {
-        isUnfinished.load(ordering: .acquiring) && cache.classification.requiresTier
+        isUnfinished.load(ordering: .acquiring) && cache.requiresTier
     }
 
     var withheldCacheNames: [[UInt8]] {
         guard isUnfinished.load(ordering: .acquiring) else { return [] }
-        return cachesToCompare.filter { $0.classification.requiresTier }.map(\.descriptor.nameBytes)
+        return cachesToCompare.filter { $0.descriptor.requiresTier }.map(\.descriptor.nameBytes)
     }
 
     /// Call this before the lease becomes valid again.
@@ -93,7 +93,7 @@ final class Resumption: Sendable {
     private var cachesToCompare: [UntypedCache] {
         caches.all.filter { cache in
             guard cache.descriptor.failure == nil, !cache.descriptor.isStrict else { return false }
-            return cache.descriptor.hasBackingStore && cache.classification.dropScope != .allValues
+            return cache.descriptor.hasBackingStore && !cache.descriptor.isReloadable
         }
     }
 

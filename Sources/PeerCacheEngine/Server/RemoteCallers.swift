@@ -133,7 +133,7 @@ package final class RemoteCallers: Sendable {
 
     private func rejectOtherTypes(_ message: IncomingMessage, for cache: UntypedCache) {
         warn(of: message, "Another peer uses different types for a cache, so its reads bypass the cache or fail; set a `version`")
-        if case .replicate(let stamp) = message.request, cache.classification.mayDropValues {
+        if case .replicate(let stamp) = message.request, cache.descriptor.isReloadable {
             cache.replicaServer.removeOutdatedValue(of: message, upTo: stamp)
         }
         message.reply.reject(.incompatible)

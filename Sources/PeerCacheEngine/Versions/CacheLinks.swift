@@ -94,7 +94,7 @@ package final class CacheLinks: Sendable {
         updateNodes(around: cache.baseName)
         // Without another version, a concurrent change has reached this very cache. Values that cannot be loaded have no other version.
         let node = node(cache.baseName)
-        let mayMissChanges = node.hasOtherVersions && !cache.classification.isDeclaredCacheOnly
+        let mayMissChanges = node.hasOtherVersions && cache.descriptor.kind != .cacheOnly
         let hasMissedChanges = mayMissChanges && node.hasChanged.load(ordering: .sequentiallyConsistent)
         if hasMissedChanges || names(linkedTo: cache.baseName).contains(where: hasInvalidated) {
             pendingRemovals.enqueue(.cache(cache.index))

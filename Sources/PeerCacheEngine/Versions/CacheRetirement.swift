@@ -82,7 +82,7 @@ package final class CacheRetirement: Plugin {
     }
 
     private func mayDiscard(_ cache: UntypedCache) -> Bool {
-        !isInUse(cache) && !cache.classification.hasIrreplaceableValues
+        !isInUse(cache) && cache.descriptor.kind != .cacheOnly
     }
 
     private func isInUse(_ cache: UntypedCache) -> Bool {

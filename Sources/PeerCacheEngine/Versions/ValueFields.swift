@@ -16,7 +16,7 @@ package final class ValueFields: Sendable {
 
     init(of cache: CacheDescriptor) {
         // Cache-only values cannot take a version, which is the remedy.
-        remainingSamples = Atomic(cache.classification.isDeclaredCacheOnly ? 0 : Self.sampleCount)
+        remainingSamples = Atomic(cache.kind == .cacheOnly ? 0 : Self.sampleCount)
     }
 
     package var definitions: [TypeFields] { state.withLock { $0.definitions } }

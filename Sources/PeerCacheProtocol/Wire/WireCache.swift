@@ -18,14 +18,14 @@ package struct WireCache: Hashable, Sendable {
     package var replaces: [UInt8]
     /// The UTF-8 names of the caches that this one depends on.
     package var inputs: [[UInt8]] = []
-    /// This is nil if the sender runs an older version, or has learned of the cache only from such peers.
-    package var hostOptions: HostOptions?
+    package var hostOptions: HostOptions
     /// The definitions of the types that the sender has seen in the cache's values.
     package var fields: [TypeFields] = []
-    /// The sizes of a strict cache, or `nil` for a primary-backup cache.
-    package var quorumSizes: QuorumSizes?
     /// Whether the cache is a version, or the sender knows a version of it.
     package var hasVersions = false
+
+    /// The sizes of a strict cache, or `nil` for a primary-backup cache.
+    package var quorumSizes: QuorumSizes? { hostOptions.kind.quorumSizes }
 
     package static let inputsMax = 32
     package static let fieldsMax = 64
@@ -39,7 +39,8 @@ package struct WireCache: Hashable, Sendable {
         staleFor: TimeToLive,
         isVersioned: Bool,
         isRelayed: Bool,
-        replaces: [UInt8] = []
+        replaces: [UInt8] = [],
+        hostOptions: HostOptions
     ) {
         self.name = name
         self.type = type
@@ -50,6 +51,7 @@ package struct WireCache: Hashable, Sendable {
         self.isVersioned = isVersioned
         self.isRelayed = isRelayed
         self.replaces = replaces
+        self.hostOptions = hostOptions
     }
 }
 
@@ -66,8 +68,9 @@ package struct TypeFields: Hashable, Sendable {
     }
 }
 
-/// The options that restrict where and how long a cache's values are stored. Older peers do not announce them.
+/// The options that restrict where and how long a cache's values are stored.
 package struct HostOptions: Hashable, Sendable {
+    package var kind: CacheKind
     package var bypassesTier: Bool
     package var staysInRegion: Bool
     /// The most bytes that the receiver should store for the cache, or zero if there is no limit.
@@ -76,16 +79,15 @@ package struct HostOptions: Hashable, Sendable {
     package var storeBytes: UInt64
     /// The cache's `sourceLag`, or zero if the application has not set it.
     package var sourceLag = TimeToLive.zero
-    /// Whether calls fail if the receiver has a tier and cannot reach it.
-    package var requiresTier = false
-    /// The kind that a preset has declared, which is `.reloadable` or `.cacheOnly`.
-    package var presetKind: CacheKind?
+    /// Whether calls fail while the tier or too many peers are missing. That is so for a cache-only cache without a loader.
+    package var failsClosed = false
     /// The cache's `loadTimeout` if it allows no second loads, and otherwise zero. The owner must then give up before the readers do.
     package var singleLoadTimeout = TimeToLive.zero
     /// Whether readers keep the values in their near caches under read leases.
     package var usesReadLeases = false
 
-    package init(bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
+    package init(kind: CacheKind, bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
+        self.kind = kind
         self.bypassesTier = bypassesTier
         self.staysInRegion = staysInRegion
         self.memoryMax = memoryMax

@@ -341,6 +341,13 @@ struct EvictionOrder: ~Copyable {
         }
     }
 
+    /// Undoes ``setReloadable(_:_:)``.
+    mutating func clearReloadable(_ cache: UInt16, _ entries: EntryMemory) {
+        reloadable[Int(cache)] = false
+        callsUntilRefresh = 0
+        move(from: 0, to: sharedPosition(of: cache), entries) { $0 == cache }
+    }
+
     // MARK: Memory
 
     /// Whether a sketch or the table of removal causes needs resizing.

@@ -219,7 +219,7 @@ import PeerCacheTestTraits
 
     @Test func keysWithLineBreaksAreEscaped() throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let cache = peer.cache("c", key: String.self, value: String.self).untyped
+        let cache = peer.cache("c", key: String.self, value: String.self, options: .reloadable()).untyped
         #expect(RecentStatistics.describe(key: Array("/page\n1ab2\t=é".utf8), of: cache.descriptor.types) == "/page\\n1ab2\\t=é")
         #expect(RecentStatistics.describe(key: [1, 2], of: cache.descriptor.types) == "0x0102")
         #expect(KeyText(Array("a\nb".utf8), isSecret: false).description == #""a\nb""#)

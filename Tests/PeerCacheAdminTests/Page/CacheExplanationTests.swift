@@ -63,7 +63,7 @@ import Testing
 
     @Test(arguments: [false, true]) func cachedNilCountsAsAHit(readsMany: Bool) async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(absentFor: .minutes(1))
+            let options = CacheOptions.reloadable().with(absentFor: .minutes(1))
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Int.self, options: options) { _ in nil } }
             for _ in 0..<10 {
                 if readsMany {
@@ -85,7 +85,7 @@ import Testing
             var options = CacheOptions.reloadable(ttl: .minutes(90))
             options.absentFor = .milliseconds(1_500)
             _ = peers[0].cache("rows", key: Int.self, value: Int.self, options: options)
-            _ = peers[1].cache("rows", key: Int.self, value: Int.self)
+            _ = peers[1].cache("rows", key: Int.self, value: Int.self, options: .cacheOnly())
             peers[0].showFeedRules([("rows", "<rule>"), ("others", "another rule")], ofFeed: "database")
 
             let text = try #require(await page(of: peers[2]).cache(name: "rows")?.main.text)
@@ -94,7 +94,7 @@ import Testing
             #expect(text.contains("absentFor: 1500 ms"))
             #expect(text.contains("&lt;rule&gt;"))
             #expect(!text.contains("another rule"))
-            #expect(text.contains("cache-only until it loads a value"))
+            #expect(text.contains("<dd>cache-only</dd>"))
             #expect(text.components(separatedBy: "Set-up <small>on ").count == 3)
         }
     }

@@ -84,7 +84,7 @@ import PeerCacheTestTraits
                 $0.identity.zone = evil
             }
         ) { peers, port in
-            let caches = peers.map { $0.cache(evil, key: String.self, value: String.self, options: .init(nearFor: .zero)) }
+            let caches = peers.map { $0.cache(evil, key: String.self, value: String.self, options: .reloadable().with(nearFor: .zero)) }
             for number in 0..<2000 {
                 try await caches[number % 2].set(evil, "the value itself")
                 _ = try await caches[number % 2].get(evil)
@@ -125,9 +125,11 @@ import PeerCacheTestTraits
                 return try await RawRequest.roundTrip(port, "\(head)\r\n\r\n\(form)")
             }
             let id = UUID()
-            try await peers[0].cache("users", key: UUID.self, value: Int.self).set(id, 1)
-            try await peers[1].cache("hosted", key: Int.self, value: Int.self).set(7, 1)
-            let roles = peers[0].cache("roles", key: Int.self, value: Int.self, options: .init(absentFor: .minutes(1))) { _ in nil }
+            try await peers[0].cache("users", key: UUID.self, value: Int.self, options: .reloadable()).set(id, 1)
+            try await peers[1].cache("hosted", key: Int.self, value: Int.self, options: .reloadable()).set(7, 1)
+            let roles = peers[0].cache("roles", key: Int.self, value: Int.self, options: .reloadable().with(absentFor: .minutes(1))) { _ in
+                nil
+            }
             _ = try await roles.get(7)
 
             #expect(try await RawRequest.get(port, "/key").contains("<option selected>Automatic</option>"))
@@ -144,7 +146,7 @@ import PeerCacheTestTraits
     @Test func secretKeysAppearNowhere() async throws {
         let secret = "8d1f0c3a-session"
         try await withAdmin { peers, port in
-            let options = CacheOptions(nearFor: .zero, loadTimeout: .milliseconds(20), keysAreSecret: true)
+            let options = CacheOptions.reloadable().with(nearFor: .zero, loadTimeout: .milliseconds(20), keysAreSecret: true)
             let cache = peers[0].cache("sessions", key: String.self, value: String.self, options: options) { _ in
                 try await Task.sleep(for: .seconds(60))
                 return nil
@@ -171,13 +173,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func loaderErrorsAreHiddenIfALaterRegistrationMakesKeysSecret() async throws {
+    @Test func loaderErrorsAreHiddenIfKeysAreSecret() async throws {
         struct NoRow: Error {
             let key: String
         }
         try await withAdmin { peers, port in
-            let cache = peers[0].cache("sessions", key: String.self, value: String.self) { throw NoRow(key: $0) }
-            _ = peers[0].cache("sessions", key: String.self, value: String.self, options: .init(keysAreSecret: true))
+            let options = CacheOptions.reloadable().with(keysAreSecret: true)
+            let cache = peers[0].cache("sessions", key: String.self, value: String.self, options: options) { throw NoRow(key: $0) }
             var page = ""
             try await eventually("the page shows the error") {
                 _ = try? await cache.get("8d1f0c3a")
@@ -190,8 +192,8 @@ import PeerCacheTestTraits
 
     @Test func pageWarnsWhenUnreadEntriesEvictSessions() async throws {
         try await withAdmin(configure: { $0.memory = .megabytes(2) }) { peers, port in
-            let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self)
-            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .init(copies: 3, ackedBy: 2))
+            let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self, options: .reloadable())
+            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .cacheOnly())
             // Another cache can evict sessions only if the sessions take up more than half of the store. Write enough sessions to exceed
             // that.
             let value = [UInt8](repeating: 1, count: 10_000)

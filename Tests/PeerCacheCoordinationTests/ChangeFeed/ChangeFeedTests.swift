@@ -21,7 +21,7 @@ import Testing
     private var warnings: [String] { log.lines.filter { $0.contains("Change feed") } }
 
     private func products(_ peer: CachePeer) -> Cache<Int, String> {
-        var options = CacheOptions(nearFor: .zero)
+        var options = CacheOptions.reloadable().with(nearFor: .zero)
         options.absentFor = .seconds(600)
         return peer.cache("products", key: Int.self, value: String.self, options: options) { [rows] in rows.query($0) }
     }
@@ -49,7 +49,7 @@ import Testing
     /// The triggers still name "products", and the feed runs on the old or on the new release.
     @Test(arguments: ["products", "goods"], [0, 1]) func rowsReachOtherVersionsAndRenamedCaches(newName: String, holder: Int) async throws {
         try await withTestCluster(2) { cluster in
-            let options = CacheOptions(nearFor: .zero, version: 2, replaces: newName == "products" ? nil : "products")
+            let options = CacheOptions.reloadable().with(nearFor: .zero, version: 2, replaces: newName == "products" ? nil : "products")
             let new = cluster.peers[1].cache(newName, key: Int.self, value: String.self, options: options) { [rows] in rows.query($0) }
             let caches = [products(cluster.peers[0]), new]
             try await cluster.settle()
@@ -99,7 +99,7 @@ import Testing
     @Test func keysOfTheUsualTypesAreParsedOnAStandalonePeer() async throws {
         let peer = try CachePeer.alone()
         func check<Key: CacheKey>(_ key: Key, _ text: String) async throws {
-            let cache = peer.cache("\(Key.self)", key: Key.self, value: String.self)
+            let cache = peer.cache("\(Key.self)", key: Key.self, value: String.self, options: .reloadable())
             try await cache.set(key, "old")
             table.insert(cache.name, "key", text)
             try await drain()
@@ -144,7 +144,7 @@ import Testing
             #expect(warnings.count == 4)
             #expect(!warnings.joined().contains("secret"))
 
-            _ = holder.cache("next", key: Int.self, value: String.self)
+            _ = holder.cache("next", key: Int.self, value: String.self, options: .reloadable())
             try await eventually("the new cache's row is acknowledged") { table.count == 4 }
             table.deleteAll()
             try await eventually("the deleted rows are forgotten") { feed.status.rejectedRows == 0 }
@@ -229,7 +229,7 @@ import Testing
     @Test func sweepRetriesHealthyKeysBehindThoseOfASickOwner() async throws {
         try await withFeed(peers: 3) { cluster, holder, _ in
             let sick = try #require(cluster.peers.first { $0 !== holder && !$0.owns(Array("feed:db".utf8), of: "peercache.singletons") })
-            _ = holder.cache("single", key: Int.self, value: Int.self, options: .init(copies: 1))
+            _ = holder.cache("single", key: Int.self, value: Int.self, options: .reloadable().with(copies: 1))
             try await ClusterClock.sleep(for: .seconds(1))
             let sickKeys = (0..<500).filter { sick.owns($0.keyBytes, of: "single") }.prefix(20)
             let healthyKeys = (0..<500).filter { holder.owns($0.keyBytes, of: "single") }.prefix(1)

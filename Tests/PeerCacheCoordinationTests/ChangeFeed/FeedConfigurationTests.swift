@@ -91,7 +91,7 @@ import Testing
         #expect(Set([rule, rule.watching(["b"]), rule.watching(["b", "c"])].map(\.name)).count == 3)
     }
 
-    @Test(arguments: [CacheOptions(), .strict]) func explainShowsWhetherAValueHasATag(options: CacheOptions) async throws {
+    @Test(arguments: [CacheOptions.reloadable(), .strict]) func explainShowsWhetherAValueHasATag(options: CacheOptions) async throws {
         try await withTestCluster(3, configure: { $0.minimumPeers = 3 }) { cluster in
             let caches = cluster.peers.map { peer in
                 peer.cache("lists", key: Int.self, value: Int.self, codec: .json, options: options) { key, _ in Loaded(key, tags: ["A"]) }

@@ -21,7 +21,7 @@ import Testing
 
     @Test(arguments: [upper, lower], [upper, lower]) func uuidMatchesInEitherCase(inSwift: String, inDatabase: String) async throws {
         let peer = try CachePeer.alone()
-        let cache = peer.cache("lists", key: String.self, value: String.self)
+        let cache = peer.cache("lists", key: String.self, value: String.self, options: .reloadable())
         try await cache.set("tagged", "old", tags: ["Shop:\(inSwift):é:\(inSwift)"])
         try await cache.set("other", "kept", tags: ["shop:\(inSwift):é:\(inSwift)"])
         try await cache.set(inSwift, "old")
@@ -59,7 +59,7 @@ import Testing
     @Test func rowsForStoresAreRejected() async throws {
         let peer = try CachePeer.alone()
         _ = CodableStore(peer, name: "values")
-        _ = SessionStore(peer, name: "sessions", options: .init(ttl: .seconds(60)))
+        _ = SessionStore(peer, name: "sessions", options: .reloadable(ttl: .seconds(60)))
         try await table.withFeeds(on: [peer]) { _, feed in
             table.insert("values", "key", "1")
             table.insert("sessions", "key", "1")
@@ -69,8 +69,8 @@ import Testing
 
     @Test(arguments: [9_000, 11_000]) func largeBacklogClearsOnlyTheCacheThatCausesIt(rowCount: Int) async throws {
         let peer = try CachePeer.alone()
-        let products = peer.cache("products", key: Int.self, value: String.self)
-        let users = peer.cache("users", key: Int.self, value: String.self)
+        let products = peer.cache("products", key: Int.self, value: String.self, options: .reloadable())
+        let users = peer.cache("users", key: Int.self, value: String.self, options: .reloadable())
         for cache in [products, users] {
             try await cache.set(0, "unchanged")
             try await cache.set(100, "old")

@@ -46,7 +46,7 @@ import Testing
 
     @Test func deletedRowsAreRarelyScannedButLateCommitsAreFound() async throws {
         let peer = try CachePeer.alone()
-        _ = peer.cache("products", key: Int.self, value: String.self)
+        _ = peer.cache("products", key: Int.self, value: String.self, options: .reloadable())
         let table = BloatedTable()
         let feed = peer.changeFeed("db", fetch: table.fetch, acknowledge: table.delete)
         let running = Task { try await feed.run() }
@@ -77,7 +77,7 @@ import Testing
 
     @Test(arguments: Query.allCases) func loneInstanceRecoversFromEveryQueryThatNeverEnds(hung: Query) async throws {
         let peer = try CachePeer.alone { $0.logger = RecordedLog().logger }
-        _ = peer.cache("products", key: Int.self, value: String.self)
+        _ = peer.cache("products", key: Int.self, value: String.self, options: .reloadable())
         let table = BloatedTable()
         let shouldHang = Lock(false)
         let hang = Task { try await ClusterClock.sleep(for: .seconds(10_000)) }
@@ -104,7 +104,7 @@ import Testing
 
     @Test(arguments: Query.allCases) func shutdownAbandonsAQueryThatIgnoresCancellation(hung: Query) async throws {
         let peer = try CachePeer.alone()
-        _ = peer.cache("products", key: Int.self, value: String.self)
+        _ = peer.cache("products", key: Int.self, value: String.self, options: .reloadable())
         let hungCount = Lock(0)
         let hang = Task { try await ClusterClock.sleep(for: .seconds(10_000)) }
         defer { hang.cancel() }

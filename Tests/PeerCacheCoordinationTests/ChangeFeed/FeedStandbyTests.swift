@@ -31,7 +31,7 @@ import Testing
     }
 
     private func cache(_ name: String, on peer: CachePeer) -> Cache<Int, String> {
-        peer.cache(name, key: Int.self, value: String.self, options: CacheOptions(nearFor: .zero)) { [database] _ in
+        peer.cache(name, key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { [database] _ in
             try database.execute("SELECT price FROM products").first
         }
     }

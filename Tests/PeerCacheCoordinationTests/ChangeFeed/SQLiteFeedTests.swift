@@ -25,7 +25,7 @@ import Testing
     init() throws {
         database = try SQLite()
         peer = try CachePeer.alone { [log] in $0.logger = log.logger }
-        items = peer.cache("items", key: Int.self, value: String.self)
+        items = peer.cache("items", key: Int.self, value: String.self, options: .reloadable())
         try database.execute(Self.createTable)
     }
 
@@ -100,7 +100,7 @@ import Testing
 
     @Test func blobInATextColumnClearsACacheWithTextKeys() async throws {
         let triggers = ChangeFeed.Triggers.sqlite([.key(table: Self.tableName, column: "group", cache: "groups")])
-        let groups = peer.cache("groups", key: String.self, value: String.self)
+        let groups = peer.cache("groups", key: String.self, value: String.self, options: .reloadable())
         try database.execute(all: triggers.migration())
         try await withFeed(triggers) { _ in
             try await groups.set("a", "old")

@@ -15,7 +15,7 @@ import Testing
     private let query = HungQuery()
 
     private func carts(_ peer: CachePeer) -> Cache<Int, Int> {
-        peer.cache("carts", key: Int.self, value: Int.self, options: .init(copies: 1, nearFor: .zero))
+        peer.cache("carts", key: Int.self, value: Int.self, options: .reloadable().with(copies: 1, nearFor: .zero))
     }
 
     /// Starts an instance with the services that `prepare` returns, and shuts it down once the query hangs. Checks that the shutdown ends,

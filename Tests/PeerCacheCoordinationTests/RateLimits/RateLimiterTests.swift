@@ -186,7 +186,7 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             let limiter = logins(peers[0])
             // The second peer stores counts without having created this limiter.
             _ = peers[1].rateLimiter("other", key: Int.self, limit: 1, per: .seconds(1))
-            let sessions = peers[0].cache("sessions", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+            let sessions = peers[0].cache("sessions", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
             // Leave room for the limiter's 1 MiB, but not for all of the flood's counts.
             let session = String(repeating: "s", count: 2000)
             var sessionCount = 0

@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         }
     }
 
-    private func cache(_ peer: CachePeer, _ options: CacheOptions = .init(audit: audit)) -> Cache<Int, String> {
+    private func cache(_ peer: CachePeer, _ options: CacheOptions = .reloadable().with(audit: audit)) -> Cache<Int, String> {
         peer.cache("products", key: Int.self, value: String.self, options: options) { [rows] in rows.query($0) }
     }
 
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [false, true]) func staleValueIsRemovedAndReported(isStrict: Bool) async throws {
         let log = RecordedLog()
-        let options = CacheOptions(copies: 3, readFrom: isStrict ? 2 : 1, ackedBy: 2, audit: Self.audit)
+        let options = (isStrict ? CacheOptions.strict : .reloadable()).with(copies: 3, audit: Self.audit)
         try await withTestCluster(
             3,
             configure: {
@@ -46,8 +46,13 @@ import PeerCacheTestTraits
             prepare: { _ = cache($0, options) }
         ) {
             cluster in
-            let products = cache(cluster.peers[0])
-            let pages = cluster.peers[0].cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
+            let products = cache(cluster.peers[0], options)
+            let pages = cluster.peers[0].cache(
+                "pages",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [products])
+            )
             try await cluster.settle()
             for key in 0..<10 {
                 _ = try await pages.getOrLoad(key) { try await products.get(key) }
@@ -75,14 +80,19 @@ import PeerCacheTestTraits
             #expect(finding.detail.contains("2 of \(totals(cluster.peers).audits) checked values"))
             #expect(finding.detail.hasSuffix("4 min."))
             let later = cluster.peers[0].cluster.time + .seconds(3_600)
-            #expect(cluster.peers.allSatisfy { cache($0).untyped.auditor?.summary(now: later).stale == 0 })
+            #expect(cluster.peers.allSatisfy { cache($0, options).untyped.auditor?.summary(now: later).stale == 0 })
         }
     }
 
     @Test func inputsAreAuditedWhileOnlyTheirDerivedValuesAreRead() async throws {
         try await withTestCluster(3, prepare: { _ = cache($0) }) { cluster in
             let products = cache(cluster.peers[0])
-            let pages = cluster.peers[0].cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) {
+            let pages = cluster.peers[0].cache(
+                "pages",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [products])
+            ) {
                 try await products.get($0)
             }
             try await cluster.settle()
@@ -107,7 +117,7 @@ import PeerCacheTestTraits
     @Test func secretKeysAreHiddenAndStaleAbsencesAreFound() async throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone { $0.logger = log.logger }
-        let products = cache(peer, .init(absentFor: .seconds(600), keysAreSecret: true, audit: Self.audit))
+        let products = cache(peer, .reloadable().with(absentFor: .seconds(600), keysAreSecret: true, audit: Self.audit))
         try await products.expect(4711, nil)
         rows.set(4711, "new")
         let error = await #expect(throws: StaleValuesError.self) { try await peer.checkCachedValues() }
@@ -121,7 +131,7 @@ import PeerCacheTestTraits
     @Test func auditsAreOffByDefaultAndBoundedOtherwise() async throws {
         for (audit, expected) in [(CacheOptions.Audit.off, 0...0), (.every(.seconds(1), keys: 5), 45...55)] {
             let peer = try CachePeer.alone()
-            let products = cache(peer, .init(nearFor: .zero, audit: audit))
+            let products = cache(peer, .reloadable().with(nearFor: .zero, audit: audit))
             let before = rows.queries
             for _ in 0..<100 {
                 _ = try await products.getMany(0..<100)
@@ -158,7 +168,7 @@ import PeerCacheTestTraits
     @Test func failingAndHangingLoadersAreNotReported() async throws {
         let peer = try CachePeer.alone()
         let source = TestSource()
-        let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(1), audit: Self.audit)
+        let options = CacheOptions.reloadable().with(nearFor: .zero, loadTimeout: .seconds(1), audit: Self.audit)
         let products = peer.cache("products", key: Int.self, value: String.self, options: options) { _ in try await source.load() }
         let behaviors: [(TestSource.Behavior, isCompared: Bool)] = [
             (.value("old"), true), (.failure, false), (.hang, false), (.value("old"), true),
@@ -253,7 +263,7 @@ import PeerCacheTestTraits
 
     @Test func valueThatContainsTheTimeInSecondsIsNotStale() async throws {
         let peer = try CachePeer.alone()
-        let options = CacheOptions(nearFor: .zero, audit: Self.audit)
+        let options = CacheOptions.reloadable().with(nearFor: .zero, audit: Self.audit)
         let products = peer.cache("products", key: Int.self, value: Int64.self, options: options) { _ in
             Int64((ClusterClock.monotonicNow - MonotonicTime.zero) / TimeSpan.seconds(1))
         }
@@ -283,7 +293,7 @@ import PeerCacheTestTraits
 
     @Test func testKitChecksEveryValueOfACluster() async throws {
         try await withTestCluster(3) { cluster in
-            let products = cache(cluster.peers[0], .init())
+            let products = cache(cluster.peers[0], .reloadable())
             try await cluster.settle()
             for key in 0..<100 {
                 try await products.expect(key, "old")
@@ -302,7 +312,7 @@ import PeerCacheTestTraits
 
     @Test func invalidSchedulesAreRejected() async throws {
         for audit in [CacheOptions.Audit.every(.zero), .every(.seconds(1), keys: 0), .every(.seconds(1), grace: .seconds(-1))] {
-            let products = cache(try CachePeer.alone(), .init(audit: audit))
+            let products = cache(try CachePeer.alone(), .reloadable().with(audit: audit))
             let error = try await expectError(.invalidConfiguration) { _ = try await products.get(1) }
             #expect(error?.description.contains("audit") == true)
         }
@@ -315,7 +325,7 @@ import PeerCacheTestTraits
         let source = Lock([Int](repeating: 0, count: 2_000))
         let raced = Lock(0)
         let uninvalidated = Lock([Int](repeating: 0, count: 2_000))
-        let options = CacheOptions(nearFor: .zero, audit: .every(.milliseconds(100), keys: 1_024))
+        let options = CacheOptions.reloadable().with(nearFor: .zero, audit: .every(.milliseconds(100), keys: 1_024))
         @Sendable func pick(_ count: Int) -> Int {
             random.withLock { Int.random(in: 0..<count, using: &$0) }
         }

@@ -16,7 +16,7 @@ import Testing
     private func audit(changingEvery interval: Duration, invalidates: Bool) async throws -> (reports: UInt64, version: String?) {
         let rows = Rows()
         let peer = try CachePeer.alone { $0.logger = log.logger }
-        let options = CacheOptions(nearFor: .zero, audit: .every(.seconds(1)))
+        let options = CacheOptions.reloadable().with(nearFor: .zero, audit: .every(.seconds(1)))
         let stock = peer.cache("stock", key: Int.self, value: String.self, options: options) { rows.query($0) }
         for version in 0..<Int(Duration.seconds(15) / interval) {
             rows.set(1, "\(version)")

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 
-/// Tests that a declared kind of cache wins over what the peers observe.
+/// Tests that a cache keeps the kind that its preset declares, on every peer.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CacheKindTests {
     private static let padding = String(repeating: "x", count: 4_000)
 
@@ -48,42 +48,65 @@ import Testing
     }
 
     /// Peer 1 only hosts the caches.
-    @Test func onlyAnUndeclaredCacheChangesItsKindWithItsFirstLoad() async throws {
-        try await withTestCluster(2, configure: { $0.minimumPeers = 2 }) { cluster in
-            let declarations: [(name: String, options: CacheOptions)] = [
-                ("reloadable", .reloadable(ttl: .hours(1))), ("cacheOnly", .cacheOnly()), ("undeclared", CacheOptions()),
+    @Test func loadsAndWritesDoNotChangeTheKind() async throws {
+        try await withTestCluster(2) { cluster in
+            let peer = cluster.peers[0]
+            let caches = [
+                peer.cache("reloadable", key: Int.self, value: String.self, options: .reloadable(ttl: .hours(1))),
+                peer.cache("cacheOnly", key: Int.self, value: String.self, options: .cacheOnly()),
+                peer.cache("default", key: Int.self, value: String.self) { _ in nil },
             ]
-            let caches = declarations.map { cluster.peers[0].cache($0.name, key: Int.self, value: String.self, options: $0.options) }
-            let strict = cluster.peers[0].cache("strict", key: Int.self, value: String.self, options: .strict)
             func kinds(on peer: CachePeer) -> [CacheKind?] {
-                declarations.map { peer.engine.caches[$0.name]?.descriptor.kind }
+                caches.map { peer.engine.caches[$0.name]?.descriptor.kind }
             }
             try await eventually("the caches are hosted") { !kinds(on: cluster.peers[1]).contains(nil) }
-            #expect(cluster.peers.map(kinds) == Array(repeating: [.reloadable, .cacheOnly, .cacheOnly], count: 2))
-            #expect(strict.untyped.descriptor.kind == .strict)
-
             for cache in caches {
                 _ = try await cache.getOrLoad(1) { "loaded" }
+                try await cache.set(2, "written")
             }
             try await ClusterClock.sleep(for: .seconds(1))
             #expect(cluster.peers.map(kinds) == Array(repeating: [.reloadable, .cacheOnly, .reloadable], count: 2))
         }
     }
 
-    @Test func peerInDoubtDropsWrittenValuesOnlyIfTheyAreDeclaredReloadable() async throws {
+    /// Peer 1 hosts the cache, and learns of it as reloadable first.
+    @Test func hostProtectsACacheThatAReleaseHasMadeCacheOnly() async throws {
+        try await withTestCluster(3, configure: { $0.memory = .megabytes(16) }) { cluster in
+            let host = cluster.peers[1]
+            _ = cluster.peers[2].cache("carts", key: Int.self, value: String.self, options: .reloadable())
+            try await eventually("the old cache is hosted") { host.engine.caches["carts"]?.descriptor.kind == .reloadable }
+            try await cluster.kill(cluster.peers[2])
+            let carts = cluster.peers[0].cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+            let rows = cluster.peers[0].cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
+            try await cluster.settle()
+            for key in 0..<100 {
+                try await carts.set(key, Self.padding)
+            }
+
+            for batch in 0..<100 {
+                let keys = (batch * 100)..<(batch * 100 + 100)
+                try await rows.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, Self.padding) }))
+                _ = try await rows.getMany(keys)
+            }
+            #expect(host.engine.caches["rows"]?.statistics.evictions ?? 0 > 0)
+            #expect(host.engine.caches["carts"]?.statistics.usage.entries == 100)
+        }
+    }
+
+    @Test func peerInDoubtDropsWrittenValuesOnlyIfTheyAreReloadable() async throws {
         try await withTestCluster(1) { cluster in
             let peer = cluster.peers[0]
             let reloadable = peer.cache("reloadable", key: Int.self, value: String.self, options: .reloadable(ttl: .hours(1)))
-            let undeclared = peer.cache("undeclared", key: Int.self, value: String.self)
+            let bestEffort = peer.cache("bestEffort", key: Int.self, value: String.self, options: .bestEffort())
             let counters = peer.cache("counters", key: Int.self, value: String.self, options: .cacheOnly()) { _ in nil }
-            for cache in [reloadable, undeclared, counters] {
+            for cache in [reloadable, bestEffort, counters] {
                 try await cache.set(1, "written")
             }
             _ = try await counters.getOrLoad(2) { "loaded" }
 
             peer.engine.replicator.reloadableValues.evict()
             try await reloadable.expect(1, nil)
-            try await undeclared.expect(1, "written")
+            try await bestEffort.expect(1, "written")
             try await counters.expect(1, "written")
             try await counters.expect(2, nil)
         }
@@ -95,16 +118,9 @@ import Testing
             _ = cluster.peers[0].cache("written", key: Int.self, value: Int.self, options: .cacheOnly())
             try await eventually("the caches are hosted") { cluster.peers[1].engine.caches["written"] != nil }
             for peer in cluster.peers {
-                #expect(peer.engine.caches["seeded"]?.classification.dropScope == .loadedValues)
-                #expect(peer.engine.caches["written"]?.classification.dropScope == nil)
+                #expect(peer.engine.caches["seeded"]?.descriptor.dropScope == .loadedValues)
+                #expect(peer.engine.caches["written"]?.descriptor.dropScope == nil)
             }
         }
-    }
-
-    @Test func reloadableCacheCannotBecomeStrictByItsNumbers() async throws {
-        var options = CacheOptions.reloadable(ttl: .hours(1))
-        options.ackedBy = 2
-        let error = try await expectError(.invalidConfiguration) { try options.validate(cache: "rows") }
-        #expect(error?.message.contains("raise `copies`, or start with `.strict`") == true)
     }
 }

@@ -8,7 +8,7 @@ import Testing
 @Suite(.simulated, .timeLimit(.minutes(2))) struct DropReasonTests {
     @Test func ownerAndOtherPeersExplainAReleasedValue() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .reloadable()) }
             let key = 1
             try await caches[0].set(key, "row")
             #expect(try await caches[0].explain(key).dropReason == nil)

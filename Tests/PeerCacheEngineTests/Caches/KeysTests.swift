@@ -28,8 +28,8 @@ import PeerCacheTestTraits
 
     @Test func everyPeerListsAllStoredKeys() async throws {
         try await withCluster(of: 3) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
-            let other = peers.map { $0.cache("other", key: Int.self, value: String.self) }[0]
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
+            let other = peers.map { $0.cache("other", key: Int.self, value: String.self, options: .reloadable()) }[0]
             #expect(try await all(caches[0]).isEmpty)
             for key in 0..<1_200 {
                 try await caches[key % 3].set(key, "v", ttl: key % 3 == 0 ? .zero : nil)
@@ -45,7 +45,7 @@ import PeerCacheTestTraits
             }
             let first = try await caches[0].keys()
             let long = (0..<600).map { "\($0) " + String(repeating: "long", count: 120) }
-            let texts = peers.map { $0.cache("long", key: String.self, value: String.self) }
+            let texts = peers.map { $0.cache("long", key: String.self, value: String.self, options: .reloadable()) }
             for key in long {
                 try await texts[0].set(key, "v")
             }
@@ -54,14 +54,14 @@ import PeerCacheTestTraits
             #expect(try await caches[0].keys(from: .max).next == nil)
             #expect(try await caches[0].keys(from: .min).keys.sorted() == first.keys.sorted())
             // Listing a cache that the other peers have not registered succeeds and finds no keys.
-            let localOnly = peers[1].cache("alone", key: Int.self, value: String.self)
+            let localOnly = peers[1].cache("alone", key: Int.self, value: String.self, options: .reloadable())
             #expect(try await all(localOnly).isEmpty)
         }
     }
 
     @Test func cachedAbsenceIsNotListed() async throws {
         try await withCluster(of: 1) { peers in
-            let options = CacheOptions(absentFor: .seconds(60))
+            let options = CacheOptions.reloadable().with(absentFor: .seconds(60))
             let cache = peers[0].cache("c", key: Int.self, value: String.self, options: options) { $0 == 1 ? "v" : nil }
             let values = [try await cache.get(1), try await cache.get(2)]
             let keys = try await all(cache)
@@ -72,7 +72,7 @@ import PeerCacheTestTraits
 
     @Test func strictCacheListsKeysThatAQuorumStores() async throws {
         try await withCluster(of: 4, configure: { $0.minimumPeers = 3 }) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .strict) }
             try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady } }
             for key in 0..<300 {
                 try await caches[key % 4].set(key, "v")
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
     /// If a key stays in the cache from the start of a listing to its end, the listing must include that key at least once.
     @Test func listingMissesNoKeyWhilePeersJoinAndLeave() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             for key in 0..<5_000 {
                 try await caches[0].set(key, "v")
             }
@@ -126,7 +126,7 @@ import PeerCacheTestTraits
             }
             for _ in 0..<2 {
                 let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
-                let cache = third.cache("c", key: Int.self, value: String.self)
+                let cache = third.cache("c", key: Int.self, value: String.self, options: .reloadable())
                 try await withGracefulShutdown(third) {
                     try await eventually("three members", seconds: 50) { third.readiness.isReady && third.snapshot().memberCount == 3 }
                     #expect(try await all(cache).count >= 5_000)
@@ -142,7 +142,7 @@ import PeerCacheTestTraits
 
     @Test func listingThrowsIfAPeerIsIncompatibleOrUnreachable() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(300) }) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             try await ScriptedPeer.join(peers[0], weight: 1, script: { _ in .unsupported }) { _, _ in
                 try await expectError(.incompatibleCache) { _ = try await cache.keys() }
             }

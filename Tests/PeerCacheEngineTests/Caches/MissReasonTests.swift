@@ -7,6 +7,8 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
+@testable import PeerCacheTestSupport
+
 /// Tests that misses are counted by reason and that `explain` reports the reason. `RemovalCauseTests` covers how accurate the reasons are.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MissReasonTests {
     private let clock = ManualClock()
@@ -29,7 +31,7 @@ import PeerCacheTestTraits
 
     @Test func eachReasonIsCountedAndExplained() async throws {
         let peer = try CachePeer.alone(clock: clock) { $0.memory = .megabytes(2) }
-        let cache = peer.cache("c", key: Int.self, value: String.self)
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
         try await expect(.neverHeld, of: cache, keys: 0..<20)
         #expect(try await cache.explain(1).lastEvent?.loss == .neverHeld)
 
@@ -70,7 +72,8 @@ import PeerCacheTestTraits
     /// A read misses and loads the key, so the key has a value again when the read returns. The miss must still be counted under its
     /// original reason.
     @Test func loadDoesNotHideTheMissReason() async throws {
-        let cache = try CachePeer.alone(clock: clock).cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(10))) {
+        let cache = try CachePeer.alone(clock: clock).cache("c", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(10)))
+        {
             "\($0)"
         }
         try await expect(.neverHeld, of: cache, keys: 0..<20)
@@ -95,7 +98,13 @@ import PeerCacheTestTraits
                 return String(buffer: bytes)
             }
         )
-        let cache = try CachePeer.alone().cache("c", key: Int.self, value: String.self, codec: codec, options: .init(nearFor: .zero))
+        let cache = try CachePeer.alone().cache(
+            "c",
+            key: Int.self,
+            value: String.self,
+            codec: codec,
+            options: .reloadable().with(nearFor: .zero)
+        )
         for key in 0..<20 {
             try await cache.set(key, "x")
         }
@@ -106,9 +115,9 @@ import PeerCacheTestTraits
     /// No peer has died, so no miss may be counted as a lost value. The test covers a cache without a loader, and strict caches with and
     /// without a loader.
     @Test func neverStoredKeysDoNotCountAsLost() async throws {
-        let strict = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+        let strict = CacheOptions.strict
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
-            let plain = cluster.peers.map { $0.cache("plain", key: Int.self, value: String.self) }
+            let plain = cluster.peers.map { $0.cache("plain", key: Int.self, value: String.self, options: .reloadable()) }
             let bare = cluster.peers.map { $0.cache("bare", key: Int.self, value: String.self, options: strict) }
             let loaded = cluster.peers.map { $0.cache("loaded", key: Int.self, value: String.self, options: strict) { "\($0)" } }
             try await cluster.settle()
@@ -126,9 +135,12 @@ import PeerCacheTestTraits
 
     /// Covers keys that other peers own, including keys whose only replica was killed.
     @Test func ownerReportsMissReasonToCaller() async throws {
-        try await withTestCluster(3, prepare: { _ = $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }) {
+        try await withTestCluster(
+            3,
+            prepare: { _ = $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1)) }
+        ) {
             cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1)) }
             try await cluster.settle()
             for key in 0..<200 {
                 try await caches[0].set(key, "x")

@@ -24,7 +24,7 @@ import PeerCacheTestTraits
         peers.reduce(0) { $0 + ($1.snapshot().caches["rows"]?.loads ?? 0) }
     }
 
-    @Test(arguments: [CacheOptions(copies: 2, nearFor: .zero), CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)])
+    @Test(arguments: [CacheOptions.reloadable().with(nearFor: .zero), CacheOptions.strict])
     func laggingWriterOrLoaderCannotRestoreOlderVersion(options: CacheOptions) async throws {
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
             let database = Lock<[Int: Row]>([:])
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
 
     @Test func removeTakesSourceVersionOnlyInVersionedCache() async throws {
         try await withCluster(of: 1) { peers in
-            let versioned = cache(peers[0], .init())
-            let plain = peers[0].cache("plain", key: Int.self, value: String.self)
+            let versioned = cache(peers[0], .reloadable())
+            let plain = peers[0].cache("plain", key: Int.self, value: String.self, options: .reloadable())
             try await expectError(.invalidConfiguration) { try await versioned.remove(1) }
             try await expectError(.invalidConfiguration) { try await plain.remove(1, sourceVersion: 1) }
             try await versioned.set(1, Row(version: .max, text: "last"))

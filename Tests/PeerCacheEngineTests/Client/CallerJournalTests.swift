@@ -10,7 +10,10 @@ import PeerCacheTestTraits
 /// Tests the caller's journal. A caller keeps each write in the journal until the write is replicated, so that the caller can replay the
 /// write if the owner dies.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CallerJournalClusterTests {
-    private func caches(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) async throws -> [Cache<Int, String>] {
+    private func caches(
+        _ peers: [CachePeer],
+        _ options: CacheOptions = .reloadable().with(nearFor: .zero)
+    ) async throws -> [Cache<Int, String>] {
         let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) }
         try await eventually("all peers are ready") { peers.allSatisfy(\.readiness.isReady) }
         return caches
@@ -85,7 +88,7 @@ import PeerCacheTestTraits
     /// becomes the new owner.
     @Test func nextOwnerFindsWriteThatAnotherReplicaAcknowledged() async throws {
         try await withCluster(of: 3) { peers in
-            let caches = try await caches(peers, .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            let caches = try await caches(peers, .cacheOnly().with(nearFor: .zero))
             let written = Stamp(clock: ClockReading(at: ClusterClock.wallNow), origin: 1)
             var keys: [Int] = []
             try await ScriptedPeer.join(

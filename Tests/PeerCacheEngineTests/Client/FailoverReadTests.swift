@@ -12,12 +12,10 @@ import Testing
 
     /// Runs `body` with the caches of both survivors, and a cached key of the crashed peer. One of the survivors is its new owner.
     private func duringFailover(
-        copies: Int = 2,
-        ackedBy: Int = 1,
+        preset: CacheOptions = .reloadable(),
         _ body: (_ caches: [Cache<Int, String>], _ key: Int) async throws -> Void
     ) async throws {
-        var options = CacheOptions(copies: copies, nearFor: .zero)
-        options.ackedBy = ackedBy
+        let options = preset.with(nearFor: .zero)
         var caches: [Cache<Int, String>] = []
         var key = 0
 
@@ -37,7 +35,7 @@ import Testing
     }
 
     @Test(arguments: [2, 3]) func promotedReplicaServesHits(copies: Int) async throws {
-        try await duringFailover(copies: copies) { caches, key in
+        try await duringFailover(preset: .reloadable().with(copies: copies)) { caches, key in
             for cache in caches {
                 try await cache.expect(key, "cached")
                 #expect(try await cache.getMany([key]) == [key: "cached"])
@@ -72,7 +70,7 @@ import Testing
     }
 
     @Test func promotedReplicaIsNotReadIfAnotherCouldHaveAcknowledgedAWrite() async throws {
-        try await duringFailover(copies: 3, ackedBy: 2) { caches, key in
+        try await duringFailover(preset: .cacheOnly()) { caches, key in
             for cache in caches {
                 try await cache.expect(key, "loaded")
             }

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
     @Test func failedOperationsAreCountedByCode() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
-                peer.cache("failing", key: String.self, value: String.self, options: .init(nearFor: .zero)) { key -> String? in
+                peer.cache("failing", key: String.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { key -> String? in
                     if key.hasPrefix("bad") {
                         throw Broken()
                     }
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
     /// The loader reads its own key, so it waits for itself until the load times out.
     @Test func loadTimeoutErrorNamesKeyAndTimeout() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(nearFor: .zero, loadTimeout: .milliseconds(300))
+            let options = CacheOptions.reloadable().with(nearFor: .zero, loadTimeout: .milliseconds(300))
             let own = Lock<[Cache<String, String>]>([])
             let caches = peers.enumerated().map { index, peer in
                 peer.cache("circle", key: String.self, value: String.self, options: options) { key in

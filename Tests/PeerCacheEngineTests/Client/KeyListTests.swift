@@ -55,7 +55,12 @@ import PeerCacheTestTraits
     /// Swift considers the two strings equal, but their bytes differ, so they are different cache keys.
     @Test(arguments: [Duration.zero, .seconds(60)]) func getManyRejectsEqualKeysWithDifferentBytes(nearFor: Duration) async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("forms", key: String.self, value: [UInt8].self, options: .init(copies: 1, nearFor: nearFor))
+            let cache = peers[0].cache(
+                "forms",
+                key: String.self,
+                value: [UInt8].self,
+                options: .reloadable().with(copies: 1, nearFor: nearFor)
+            )
             let keys = ["\u{e9}", "e\u{301}"]
             try await cache.set(keys[0], [1])
             for value in [nil, [2] as [UInt8]?] {
@@ -73,7 +78,7 @@ import PeerCacheTestTraits
 
     @Test func keyWithTwoEncodingsNeverGetsAnotherKeysValue() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("two-faced", key: DoubleEncodedKey.self, value: [UInt8].self)
+            let cache = peers[0].cache("two-faced", key: DoubleEncodedKey.self, value: [UInt8].self, options: .reloadable())
             let keys = (0..<50).map(DoubleEncodedKey.init)
             for key in keys {
                 try await cache.set(key, [UInt8(key.number)])

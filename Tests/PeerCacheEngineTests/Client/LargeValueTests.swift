@@ -58,7 +58,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [
-        CacheOptions(copies: 1, nearFor: .zero), CacheOptions(copies: 2, nearFor: .zero), CacheOptions(copies: 3, readFrom: 2, ackedBy: 2),
+        CacheOptions.reloadable().with(copies: 1, nearFor: .zero), CacheOptions.reloadable().with(nearFor: .zero), CacheOptions.strict,
     ])
     func largeWritesAndReadsAreQueued(options: CacheOptions) async throws {
         try await withCaches(options) { caches in
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
     /// Runs `body` with a peer that is not a replica of any of `ids`. Each value is one megabyte.
     private func withReader(_ body: (CachePeer, Cache<Int, [UInt8]>, _ ids: [Int]) async throws -> Void) async throws {
         try await withCluster(of: 4, configure: Self.configure) { peers in
-            let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+            let options = CacheOptions.strict
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: options) }
             try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
             var ids: [Int] = []
@@ -123,7 +123,7 @@ import PeerCacheTestTraits
     }
 
     @Test func largeLoadedValuesAreQueued() async throws {
-        try await withCaches(CacheOptions(copies: 1, nearFor: .zero), loader: { self.value($0) }) { caches in
+        try await withCaches(CacheOptions.reloadable().with(copies: 1, nearFor: .zero), loader: { self.value($0) }) { caches in
             let readFailures = await failures(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
             #expect(readFailures == [])
         }
@@ -131,7 +131,7 @@ import PeerCacheTestTraits
 
     /// A caller may cancel when only part of the value has arrived.
     @Test func cancelledReadsReleaseTheirCapacity() async throws {
-        try await withCaches(CacheOptions(copies: 1, nearFor: .zero)) { caches in
+        try await withCaches(CacheOptions.reloadable().with(copies: 1, nearFor: .zero)) { caches in
             let ids = Array(0..<20)
             for id in ids {
                 try await caches[0].set(id, value(id))

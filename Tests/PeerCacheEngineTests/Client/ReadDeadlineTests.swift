@@ -36,7 +36,7 @@ import PeerCacheTestTraits
                 $0.requestTimeout = .seconds(1)
             }
         ) { peer in
-            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero, throwsIfUnreachable: true))
+            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .cacheOnly().with(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: answer) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 do {

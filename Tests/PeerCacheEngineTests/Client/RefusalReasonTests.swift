@@ -28,7 +28,7 @@ import Testing
     }
 
     private func lock(_ key: Int, from peer: CachePeer, within timeout: TimeSpan) async throws -> LockedKeys? {
-        let bytes = ByteCache(peer, "c", options: Self.options)
+        let bytes = ByteCache(peer, "c")
         let deadline = ClusterClock.monotonicNow + timeout
         return try await LockedKeys.retrying { try await bytes.lock([key.keyBytes], .write, valueBytesMax: nil, until: deadline) }
     }

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
 /// Tests replication and loads when a new connection has replaced an older one to the same peer.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ReplacedConnectionTests {
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+        peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
     }
 
     /// Returns another connection to the same peer, which never sends anything.

@@ -56,7 +56,7 @@ import Testing
 
     @Test func removalsForPausedOwnerDoNotDelayOthers() async throws {
         try await withTestCluster(3) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .reloadable()) }
             try await cluster.settle()
             let untyped = caches[0].untyped
             let healthyKey = try #require(keys(of: caches[0], ownedBy: cluster.peers[1]).first)
@@ -75,7 +75,7 @@ import Testing
 
     @Test(arguments: [false, true]) func redisReadWaitsForSlowOwnerUnlessItCanLoad(hasLoader: Bool) async throws {
         try await withTestCluster(3) { cluster in
-            let options = CacheOptions(copies: 1, nearFor: .zero)
+            let options = CacheOptions.reloadable().with(copies: 1, nearFor: .zero)
             let caches = cluster.peers.map { peer in
                 guard hasLoader else { return peer.cache("c", key: Int.self, value: Int.self, options: options) }
                 return peer.cache("c", key: Int.self, value: Int.self, options: options) { $0 }
@@ -84,7 +84,7 @@ import Testing
             let owner = cluster.peers[2]
             let key = try #require(keys(of: caches[0], ownedBy: owner).first)
             try await caches[0].set(key, -1)
-            let bytes = ByteCache(cluster.peers[0], "c", options: options)
+            let bytes = ByteCache(cluster.peers[0], "c")
 
             try await cluster.pause(owner)
             async let value = bytes.get(key.keyBytes, freshness: .allWrites).map { try caches[0].codec.decode($0.value) }
@@ -99,7 +99,7 @@ import Testing
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .cacheOnly()) }
             try await cluster.settle()
             let peer = cluster.peers[0]
-            let bytes = ByteCache(peer, "c", options: .cacheOnly())
+            let bytes = ByteCache(peer, "c")
             try await cluster.pause(cluster.peers[1])
             try await cluster.pause(cluster.peers[2])
             try await PeerCacheTestSupport.eventually("the peer is cut off") { peer.cluster.health.isCutOff }
@@ -123,7 +123,7 @@ import Testing
     }
 
     @Test func loadTimeoutBlamesThePoolOnlyIfItWasBehind() throws {
-        let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self).untyped.descriptor
+        let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self, options: .reloadable()).untyped.descriptor
         #expect(cache.loadTimeoutError(for: [1], poolDelay: .seconds(9)).message.contains("thread pool"))
         #expect(!cache.loadTimeoutError(for: [1], poolDelay: .zero).message.contains("thread pool"))
     }
@@ -156,7 +156,7 @@ import Testing
     @Test func leaseOfPausedObserverIsPassedOn() async throws {
         try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
             // No load has finished yet, so the owner would grant a second lease only after half of this timeout.
-            let options = CacheOptions(loadTimeout: .seconds(60))
+            let options = CacheOptions.reloadable().with(loadTimeout: .seconds(60))
             let ownerCache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: options)
             let configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) { $0.role = .observer }
             let observer = try CachePeer(configuration: configuration)

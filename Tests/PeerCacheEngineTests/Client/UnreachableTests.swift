@@ -24,10 +24,14 @@ import PeerCacheTestTraits
 
     /// The unreachable owner must stay a member during this test. If it were removed, a new owner would take over. The new owner would know
     /// that the values are lost, so it would report a miss.
-    @Test func unreachableOwnerIsNotAMissWithThrowsIfUnreachable() async throws {
+    @Test func unreachableOwnerIsNotAMissInACacheOnlyCache() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
             func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
-                let options = CacheOptions(copies: 1, nearFor: .zero, loadTimeout: .milliseconds(100), throwsIfUnreachable: throwing)
+                let options = (throwing ? CacheOptions.cacheOnly() : .reloadable()).with(
+                    copies: 1,
+                    nearFor: .zero,
+                    loadTimeout: .milliseconds(100)
+                )
                 return peer.cache(name, key: Int.self, value: String.self, options: options)
             }
             let sessions = cache("sessions", throwing: true)
@@ -58,7 +62,7 @@ import PeerCacheTestTraits
                 $0.requestTimeout = .milliseconds(500)
             }
         ) { peer in
-            let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
+            let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .cacheOnly())
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
@@ -69,7 +73,7 @@ import PeerCacheTestTraits
     /// A peer that is still discovering the cluster owns all keys but has none of their values.
     @Test func peerThatHasNotJoinedDoesNotReportMisses() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
-        let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
+        let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .cacheOnly())
         peer.cluster.lifecycle.enter(.discovering(peer.transport, deadline: nil))
         let singleMember = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
         peer.cluster.table.publish(Routing(placement: singleMember, me: peer.cluster.me, view: nil))
@@ -80,7 +84,7 @@ import PeerCacheTestTraits
     /// The peer knows no other member yet, so nobody else would remove anything.
     @Test func peerThatHasNotJoinedDoesNotConfirmBulkRemovals() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
-        let cache = peer.cache("rows", key: Int.self, value: String.self)
+        let cache = peer.cache("rows", key: Int.self, value: String.self, options: .reloadable())
         peer.cluster.lifecycle.enter(.discovering(peer.transport, deadline: nil))
         try await expectError(.indeterminate) { try await cache.removeAll(tagged: "tag") }
         try await expectError(.indeterminate) { try await cache.removeAll() }
@@ -88,12 +92,12 @@ import PeerCacheTestTraits
 
     /// A peer learns of a cache from another peer's announcement before it registers that cache itself. This can happen if an application
     /// creates its session store after starting the peer.
-    @Test func throwsIfUnreachableAppliesToCacheAnnouncedByAnotherPeer() async throws {
+    @Test func storeFailsClosedAlthoughAnotherPeerHasAnnouncedItsCache() async throws {
         try await withTestCluster(2) { cluster in
-            let options = CacheOptions(throwsIfUnreachable: true)
+            let options = CacheOptions.cacheOnly()
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
             try await eventually("the cache is announced") { cluster.peers[0].engine.caches["sessions"] != nil }
-            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.classification.throwsIfUnreachable)
+            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.descriptor.failsClosed)
         }
     }
 
@@ -126,7 +130,7 @@ import PeerCacheTestTraits
     }
 
     @Test func expiredSealRequestsAreNotAnswered() async throws {
-        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+        let options = CacheOptions.strict
         let sizes = try #require(options.quorumSizes)
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)

@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 /// certainly not applied, the code is a different one.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct WriteErrorTests {
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+        peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1, nearFor: .zero))
     }
 
     private func expectBoth(_ code: PeerCacheError.Code, _ cache: Cache<Int, String>) async throws {
@@ -88,7 +88,7 @@ import PeerCacheTestTraits
     /// No replica stores a value that has already expired on arrival, but the write must still succeed.
     @Test func writeWithZeroTTLIsAcknowledged() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
+            let options = CacheOptions.cacheOnly().with(nearFor: .zero)
             let caches = peers.map { $0.cache("confirmed", key: Int.self, value: String.self, options: options) }
             for key in 0..<20 {
                 try await caches[0].set(key, "v")
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
     /// The store's clock has a coarse resolution, so a value may expire slightly before its time to live has elapsed.
     @Test func writeThatIsAboutToExpireIsAcknowledged() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
+            let options = CacheOptions.cacheOnly().with(nearFor: .zero)
             let caches = peers.map { $0.cache("confirmed", key: Int.self, value: Int.self, options: options) }
             for key in 0..<40 {
                 try await caches[key % 2].set(key, 1, ttl: .milliseconds(20))
@@ -189,7 +189,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(100) }) { peers in
             try await ScriptedPeer.join(peers[0], weight: 1) { replica, _ in
                 let cluster = peers[0].cluster
-                let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
+                let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .cacheOnly().with(nearFor: .zero))
                 let owned = (0..<100).filter { cluster.table.routing.owner(cache.untyped.descriptor.hash($0.keyBytes)) == cluster.me }
                 let key = try #require(owned.first)
                 let hashed = cache.untyped.descriptor.key(key.keyBytes)

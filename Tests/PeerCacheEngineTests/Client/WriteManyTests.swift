@@ -11,7 +11,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [1, 2]) func batchWritesAreVisibleOnAllPeers(copies: Int) async throws {
         try await withTestCluster(3) { cluster in
-            let options = CacheOptions(ttl: .seconds(600), copies: copies)
+            let options = CacheOptions.reloadable(ttl: .seconds(600)).with(copies: copies)
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             try await cluster.settle()
             let requests = cluster.peers[0].cluster.counters.value(.peerRequests)
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
                 $0.limits.valueBytesMax = 100_000
             }
         ) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: [UInt8].self, options: .reloadable()) }
             try await cluster.settle()
             let value = [UInt8](repeating: 1, count: 10_000)
             let errors = cluster.peers[0].cluster.counters.value(.peerErrors)
@@ -67,7 +67,7 @@ import PeerCacheTestTraits
     /// Strict caches have no batch write, so each key is written individually.
     @Test func strictCachesWriteOneByOne() async throws {
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
-            let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+            let options = CacheOptions.strict
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: options) }
             try await cluster.settle()
             try await caches[0].setMany([1: 1, 2: 2, 3: 3])
@@ -86,7 +86,7 @@ import PeerCacheTestTraits
     /// As with `set`, a rejected write removes the key's previous value, because readers would otherwise treat that value as current.
     @Test func oversizedValueIsRejectedAndRemovesPreviousValue() async throws {
         try await withTestCluster(1, configure: { $0.memory = .megabytes(8) }) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: [UInt8].self)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: [UInt8].self, options: .reloadable())
             try await cache.set(2, [1])
             await #expect(throws: PeerCacheError.self) { try await cache.setMany([1: [1], 2: Array(repeating: 0, count: 4_000_000)]) }
             let stored = try await cache.get(2)

@@ -26,7 +26,7 @@ import Testing
     ])
     func deferrableRequestWaitsOnlyForTheNextWriteOrSweep(traffic: Traffic, milliseconds: Range<Int>) async throws {
         try await withCluster(of: 2) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self).untyped.descriptor
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable()).untyped.descriptor
             try await ClusterClock.sleep(for: .seconds(3))
             let connection = try #require(peers[0].cluster.directory.all().first)
 
@@ -57,7 +57,7 @@ import Testing
     @Test(arguments: [1, WriteTiming.burstCountMin])
     func onlyBurstOfPostsMakesIdleConnectionDefer(count: Int) async throws {
         try await withCluster(of: 2) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self).untyped.descriptor
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable()).untyped.descriptor
             try await ClusterClock.sleep(for: .seconds(3))
             let connection = try #require(peers[0].cluster.directory.all().first)
 

@@ -24,7 +24,12 @@ import PeerCacheTestTraits
 
         init(_ peer: CachePeer, row: @escaping @Sendable () -> Int, afterBuild: @escaping @Sendable () async throws -> Void = {}) {
             func cache(_ name: String, dependsOn input: String) -> Cache<Int, Int> {
-                peer.cache(name, key: Int.self, value: Int.self, options: .init(nearFor: .zero, dependsOn: [Named(name: input)]))
+                peer.cache(
+                    name,
+                    key: Int.self,
+                    value: Int.self,
+                    options: .reloadable().with(nearFor: .zero, dependsOn: [Named(name: input)])
+                )
             }
             caches = [cache("a", dependsOn: "b"), cache("b", dependsOn: "a")]
             outside = cache("outside", dependsOn: "b")

@@ -22,12 +22,13 @@ import PeerCacheTestTraits
         let fragments: Strings
         let pages: Strings
 
-        init(_ peer: CachePeer, _ rows: Rows, builds: Rows = Rows(), options: CacheOptions = .init(nearFor: .seconds(600))) {
+        init(_ peer: CachePeer, _ rows: Rows, builds: Rows = Rows(), options: CacheOptions = .reloadable().with(nearFor: .seconds(600))) {
             let products = Self.products(peer, rows, options)
-            let fragments = peer.cache("fragments", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { id in
+            let fragments = peer.cache("fragments", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products])) {
+                id in
                 "(\(try await products.get(id) ?? "none"))"
             }
-            pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [fragments])) { id in
+            pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [fragments])) { id in
                 _ = builds.query(id)
                 return "[\(try await fragments.get(id) ?? "none")]"
             }
@@ -35,7 +36,7 @@ import PeerCacheTestTraits
             self.fragments = fragments
         }
 
-        static func products(_ peer: CachePeer, _ rows: Rows, _ options: CacheOptions = .init()) -> Strings {
+        static func products(_ peer: CachePeer, _ rows: Rows, _ options: CacheOptions = .reloadable()) -> Strings {
             peer.cache("products", key: Int.self, value: String.self, codec: .utf8, options: options) { id, _ in
                 Loaded(rows.query(id), tags: ["row:\(id)"])
             }
@@ -52,7 +53,7 @@ import PeerCacheTestTraits
     }
 
     private func withShops(
-        _ options: CacheOptions = .init(nearFor: .seconds(600)),
+        _ options: CacheOptions = .reloadable().with(nearFor: .seconds(600)),
         _ body: (TestCluster, [Shop]) async throws -> Void
     ) async throws {
         let make = { @Sendable [rows, builds] in Shop($0, rows, builds: builds, options: options) }
@@ -70,7 +71,7 @@ import PeerCacheTestTraits
     /// Registers a cache without a loader that depends on the products.
     private func lists(_ cluster: TestCluster, _ shops: [Shop]) async throws -> [Strings] {
         let lists = zip(cluster.peers, shops).map {
-            $0.cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [$1.products, $1.fragments]))
+            $0.cache("lists", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [$1.products, $1.fragments]))
         }
         try await cluster.settle()
         return lists
@@ -133,7 +134,7 @@ import PeerCacheTestTraits
     }
 
     @Test func strictCacheCanBeAnInput() async throws {
-        try await withShops(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)) { _, shops in
+        try await withShops(CacheOptions.strict) { _, shops in
             for key in Self.keys {
                 try await expect(shops.map(\.pages), key, "[(old)]")
                 rows.set(key, "new")
@@ -163,7 +164,7 @@ import PeerCacheTestTraits
     )
         async throws
     {
-        try await withShops(CacheOptions(nearFor: nearFor)) { [rows] cluster, shops in
+        try await withShops(CacheOptions.reloadable().with(nearFor: nearFor)) { [rows] cluster, shops in
             let lists = try await lists(cluster, shops)
             let products = shops[0].products
             func build(_ key: Int) async throws -> String? {
@@ -207,7 +208,14 @@ import PeerCacheTestTraits
     @Test func batchLoadersRecordTheirInputs() async throws {
         try await withShops { [builds] cluster, shops in
             let caches = zip(cluster.peers, shops.map(\.products)).map { peer, products in
-                peer.cache("batch", key: Int.self, value: String.self, codec: .utf8, options: .init(dependsOn: [products]), batch: 50) {
+                peer.cache(
+                    "batch",
+                    key: Int.self,
+                    value: String.self,
+                    codec: .utf8,
+                    options: .reloadable().with(dependsOn: [products]),
+                    batch: 50
+                ) {
                     ids in
                     _ = builds.query(0)
                     return try await products.getMany(ids).mapValues { Loaded($0) }
@@ -225,7 +233,7 @@ import PeerCacheTestTraits
     }
 
     @Test func derivedValueExpiresWithItsShortestInput() async throws {
-        try await withShops(CacheOptions(ttl: .seconds(60))) { cluster, shops in
+        try await withShops(CacheOptions.reloadable(ttl: .seconds(60))) { cluster, shops in
             for key in Self.keys {
                 try await shops[0].products.expect(key, "old")
             }
@@ -295,9 +303,9 @@ import PeerCacheTestTraits
         try await withShops { cluster, shops in
             let peer = cluster.peers[0]
             let products = shops[0].products
-            let options = CacheOptions(absentFor: .seconds(600), dependsOn: [products])
+            let options = CacheOptions.reloadable().with(absentFor: .seconds(600), dependsOn: [products])
             let names = peer.cache("names", key: Int.self, value: String.self, options: options) { try await products.get($0) }
-            let titles = peer.cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) {
+            let titles = peer.cache("titles", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [names])) {
                 try await names.get($0) ?? "none"
             }
             try await cluster.settle()
@@ -360,12 +368,17 @@ import PeerCacheTestTraits
                 let value = rows.query(500 + id)
                 return Loaded(value, ttl: kind == .absentFor ? nil : .seconds(60), isStored: kind != .unstored || value != nil)
             }
-            let options = CacheOptions(ttl: .seconds(3600), absentFor: kind == .absentFor ? .seconds(60) : .zero)
+            let options = CacheOptions.reloadable(ttl: .seconds(3600)).with(absentFor: kind == .absentFor ? .seconds(60) : .zero)
             let inputs = cluster.peers.map {
                 $0.cache("names", key: Int.self, value: String.self, codec: .utf8, options: options) { id, _ in load(id) }
             }
             let names = inputs[0]
-            let titles = cluster.peers[0].cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) { id in
+            let titles = cluster.peers[0].cache(
+                "titles",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [names])
+            ) { id in
                 if kind == .closureTTL {
                     return try await names.getOrLoad(id) { _ in load(id) } ?? "none"
                 }
@@ -401,17 +414,17 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: UnknownLifetime.allCases) func valueIsNotStoredIfAnInputHasAnUnknownLifetime(kind: UnknownLifetime) async throws {
-        try await withShops(CacheOptions(ttl: .seconds(60))) { cluster, shops in
+        try await withShops(CacheOptions.reloadable(ttl: .seconds(60))) { cluster, shops in
             let peer = cluster.peers[0]
             let products = shops[0].products
-            let options = CacheOptions(ttl: .seconds(60), dependsOn: kind == .derivedAbsence ? [products] : [])
+            let options = CacheOptions.reloadable(ttl: .seconds(60)).with(dependsOn: kind == .derivedAbsence ? [products] : [])
             let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8, options: options) { id, _ in
                 if kind == .failedRead {
                     throw Outage()
                 }
                 return kind == .derivedAbsence ? Loaded(try await products.get(500 + id)) : Loaded("none", isStored: false)
             }
-            let titles = peer.cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) { id in
+            let titles = peer.cache("titles", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [names])) { id in
                 if kind == .unstoredByClosure {
                     return try await names.getOrLoad(id) { _ in Loaded("none", isStored: false) }
                 }
@@ -427,10 +440,15 @@ import PeerCacheTestTraits
 
     @Test(arguments: [false, true]) func derivedValueExpiresWithAnInputWhoseTTLHasJitter(usesClosure: Bool) async throws {
         try await withTestCluster(3) { cluster in
-            var options = CacheOptions(ttl: .seconds(60), nearFor: .zero)
+            var options = CacheOptions.reloadable(ttl: .seconds(60)).with(nearFor: .zero)
             options.ttlJitter = 0.5
             let products = Shop.products(cluster.peers[0], rows, options)
-            let lists = cluster.peers[0].cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
+            let lists = cluster.peers[0].cache(
+                "lists",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [products])
+            )
             try await cluster.settle()
             for key in 0..<30 {
                 _ = try await lists.getOrLoad(key) {
@@ -466,9 +484,9 @@ import PeerCacheTestTraits
     )
         async throws
     {
-        try await withShops { cluster, shops in
+        try await withShops(.reloadable().withoutTTL.with(nearFor: .seconds(600))) { cluster, shops in
             let products = shops[0].products
-            let options = CacheOptions(ttl: .seconds(10), staleFor: .seconds(600), dependsOn: [products])
+            let options = CacheOptions.reloadable(ttl: .seconds(10)).with(staleFor: .seconds(600), dependsOn: [products])
             let cache = cluster.peers[0].cache("reused", key: Int.self, value: String.self, options: options)
             try await cluster.settle()
             for key in Self.keys {
@@ -507,7 +525,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
             let members = builderRole == .peer ? cluster.peers.dropFirst() : cluster.peers[...]
             for member in members {
-                _ = member.cache("lists", key: Int.self, value: String.self)
+                _ = member.cache("lists", key: Int.self, value: String.self, options: .reloadable())
             }
             try await cluster.settle()
             try await withRunningPeer(.observer, in: cluster) { observer, _ in
@@ -516,7 +534,12 @@ import PeerCacheTestTraits
                     try await running.removeAll()
                     let builder = builderRole == .peer ? cluster.peers[0] : observer
                     let products = Shop.products(builder, rows)
-                    let lists = builder.cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
+                    let lists = builder.cache(
+                        "lists",
+                        key: Int.self,
+                        value: String.self,
+                        options: .reloadable().with(dependsOn: [products])
+                    )
                     try await ClusterClock.sleep(for: .seconds(1))
                     func check(_ writer: Strings) async throws {
                         _ = try await lists.getOrLoad(1) { try await products.get(1) }
@@ -557,7 +580,12 @@ import PeerCacheTestTraits
     @Test func changesMadeBeforeADependencyIsKnownAreNotMissed() async throws {
         try await withTestCluster(2) { cluster in
             let products = cluster.peers.map { Shop.products($0, rows) }
-            let lists = cluster.peers[0].cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [products[0]]))
+            let lists = cluster.peers[0].cache(
+                "lists",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [products[0]])
+            )
             try await cluster.settle()
             _ = try await lists.getOrLoad(1) { try await products[0].get(1) }
             try await eventually("the list's cache is hosted") { cluster.peers[1].engine.caches["lists"] != nil }
@@ -687,8 +715,10 @@ import PeerCacheTestTraits
         try await withTestCluster(2) { cluster in
             var ends: [(input: Strings, dependent: Strings)] = []
             for (peer, names) in zip(cluster.peers, [("a", "b"), ("b", "a")]) {
-                let input = peer.cache(names.0, key: Int.self, value: String.self)
-                ends.append((input, peer.cache(names.1, key: Int.self, value: String.self, options: .init(dependsOn: [input]))))
+                let input = peer.cache(names.0, key: Int.self, value: String.self, options: .reloadable())
+                ends.append(
+                    (input, peer.cache(names.1, key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [input])))
+                )
             }
             try await cluster.settle()
             for (key, (input, dependent)) in ends.enumerated() {
@@ -704,7 +734,7 @@ import PeerCacheTestTraits
     @Test func onlyInputCachesSendTagRemovalsAndConcurrentWritersShareThem() async throws {
         try await withShops { cluster, shops in
             let peer = cluster.peers[0]
-            let plain = peer.cache("plain", key: Int.self, value: String.self)
+            let plain = peer.cache("plain", key: Int.self, value: String.self, options: .reloadable())
             try await cluster.settle()
             let version = peer.engine.store.tagLog.version
             await plain.invalidate(Array(0..<64))
@@ -721,9 +751,9 @@ import PeerCacheTestTraits
             let name: String
         }
         let invalid = [
-            CacheOptions(dependsOn: [Name(name: "c")]), CacheOptions(dependsOn: [Name(name: "")]),
-            CacheOptions(dependsOn: (0...32).map { Name(name: "\($0)") }),
-            CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, dependsOn: [Name(name: "other")]),
+            CacheOptions.reloadable().with(dependsOn: [Name(name: "c")]), CacheOptions.reloadable().with(dependsOn: [Name(name: "")]),
+            CacheOptions.reloadable().with(dependsOn: (0...32).map { Name(name: "\($0)") }),
+            CacheOptions.strict.with(dependsOn: [Name(name: "other")]),
         ]
         for options in invalid {
             let cache = try CachePeer.alone().cache("c", key: Int.self, value: String.self, options: options)
@@ -747,7 +777,7 @@ import PeerCacheTestTraits
             var levels: [Cache<Int, Int>] = []
             for level in 0..<4 {
                 let input = levels.last
-                let options = CacheOptions(dependsOn: input.map { [$0] } ?? [])
+                let options = CacheOptions.reloadable().with(dependsOn: input.map { [$0] } ?? [])
                 let cache = peer.cache("level \(level)", key: Int.self, value: Int.self, options: options) { key in
                     let version =
                         if let input {

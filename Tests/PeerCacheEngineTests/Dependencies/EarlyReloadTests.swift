@@ -45,9 +45,9 @@ import Testing
         if read == .loader {
             loader = { _ in try await loadPrice() }
         }
-        let priceOptions = CacheOptions(ttl: .seconds(600), memoryMax: .megabytes(2))
+        let priceOptions = CacheOptions.reloadable(ttl: .seconds(600)).with(memoryMax: .megabytes(2))
         let prices = peer.cache("prices", key: Int.self, value: String.self, options: priceOptions, loader: loader)
-        let options = CacheOptions(ttl: .seconds(600), nearFor: .zero, refreshAt: 0.5, dependsOn: [prices])
+        let options = CacheOptions.reloadable(ttl: .seconds(600)).with(nearFor: .zero, refreshAt: 0.5, dependsOn: [prices])
         let pages = peer.cache("pages", key: Int.self, value: String.self, options: options) { _ in
             var distinct: Set<String> = []
             for key in Self.keys {

@@ -24,7 +24,7 @@ import Testing
     private static let buildTime = Duration.milliseconds(150)
     private static let softTimeout = Duration.milliseconds(30)
     private static let staleFor = Duration.seconds(600)
-    private static let options = CacheOptions(ttl: .seconds(60), staleFor: staleFor, softTimeout: softTimeout)
+    private static let options = CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: staleFor, softTimeout: softTimeout)
 
     /// The row with the price of every product. The content "fails" simulates an outage.
     private static let priceRow = 0
@@ -45,12 +45,7 @@ import Testing
     }
 
     private func makePrices(_ peer: CachePeer, _ read: InputRead) -> Strings {
-        var options = Self.options
-        if read == .strict {
-            options.copies = 3
-            options.readFrom = 2
-            options.ackedBy = 2
-        }
+        let options = read == .strict ? Self.options.applied(to: .strict) : Self.options
         return peer.cache("prices", key: Int.self, value: String.self, options: options) { _ in try loadPrice() }
     }
 
@@ -202,7 +197,7 @@ import Testing
     }
 
     @Test func valueIsNotStoredWithoutASoftTimeout() async throws {
-        let options = CacheOptions(ttl: .seconds(60), staleFor: Self.staleFor)
+        let options = CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: Self.staleFor)
         try await withOutage(.get, options: options) { _, pages in
             let stamp = try await pages.explain(0).stamp
             try await pages.expect(0, "new 10")

@@ -21,7 +21,7 @@ import Testing
     }
 
     private static func lists(_ peer: CachePeer, _ input: Strings) -> Strings {
-        peer.cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [input]))
+        peer.cache("lists", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [input]))
     }
 
     private static func key(of cache: Strings, ownedBy owner: CachePeer) throws -> Int {
@@ -38,7 +38,7 @@ import Testing
     /// The owner acknowledges the invalidation, and becomes unresponsive before its replicas have received it.
     @Test(arguments: InputRead.allCases) func buildDoesNotReadALaggingReplica(read: InputRead) async throws {
         let isDown = Lock(false)
-        let options = CacheOptions(ttl: .seconds(600), copies: 3, nearFor: .zero, staleFor: .seconds(600))
+        let options = CacheOptions.reloadable(ttl: .seconds(600)).with(copies: 3, nearFor: .zero, staleFor: .seconds(600))
         let make = { @Sendable [rows] (peer: CachePeer) in
             let products = peer.cache("products", key: Int.self, value: String.self, options: options) { id in
                 if isDown.withLock({ $0 }) {
@@ -84,7 +84,7 @@ import Testing
                 try await ClusterClock.sleep(for: .seconds(3))
                 return row
             }
-            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) {
+            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products])) {
                 try await products.get($0)
             }
             return (products: products, pages: pages)
@@ -119,7 +119,7 @@ import Testing
     @Test(arguments: [false, true], [1, 300]) func reusedOldValueDoesNotOutliveItsInputs(usesClosure: Bool, inputCount: Int) async throws {
         let clock = ManualClock()
         let peer = try CachePeer.alone(clock: clock)
-        let products = peer.cache("products", key: Int.self, value: String.self, options: .init(ttl: .seconds(60))) { [rows] in
+        let products = peer.cache("products", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(60))) { [rows] in
             rows.query($0)
         }
         let build = { @Sendable (old: String?) async throws -> Loaded<String> in
@@ -128,7 +128,7 @@ import Testing
             }
             return Loaded(try await products.getMany(0..<inputCount)[0])
         }
-        let options = CacheOptions(ttl: .seconds(3600), staleFor: .seconds(600), dependsOn: [products])
+        let options = CacheOptions.reloadable(ttl: .seconds(3600)).with(staleFor: .seconds(600), dependsOn: [products])
         let pages = peer.cache("pages", key: Int.self, value: String.self, codec: .utf8, options: options) { try await build($1) }
         func read() async throws -> String? {
             try await usesClosure ? pages.getOrLoad(1, load: build) : pages.get(1)
@@ -152,7 +152,7 @@ import Testing
     }
 
     @Test(arguments: NonLoadingRead.allCases) func readThatCannotLoadPassesOnTheTTLOfAnAbsence(read: NonLoadingRead) async throws {
-        var options: CacheOptions = [.strictGet, .strictGetIfPresent].contains(read) ? .strict : .init()
+        var options: CacheOptions = [.strictGet, .strictGetIfPresent].contains(read) ? .strict : .reloadable()
         options.absentFor = .seconds(60)
         let make = { @Sendable [options] (peer: CachePeer) in
             let names = peer.cache("names", key: Int.self, value: String.self, options: options)

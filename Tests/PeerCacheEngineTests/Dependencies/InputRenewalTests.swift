@@ -13,8 +13,8 @@ import Testing
     private struct Outage: Error {}
 
     private static let keys = 0..<9
-    private static let servingStale = CacheOptions(ttl: .seconds(60), staleFor: .seconds(3_600), softTimeout: .zero)
-    private static let refreshing = CacheOptions(ttl: .seconds(60), nearFor: .zero, refreshAt: 0.8)
+    private static let servingStale = CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: .seconds(3_600), softTimeout: .zero)
+    private static let refreshing = CacheOptions.reloadable(ttl: .seconds(60)).with(nearFor: .zero, refreshAt: 0.8)
 
     private let rows = Rows()
 
@@ -43,15 +43,8 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func backgroundRebuildWaitsForExpiredInputs(isStrict: Bool) async throws {
-        let quorum = isStrict ? 2 : 1
-        let options = CacheOptions(
-            ttl: .seconds(60),
-            copies: 3,
-            readFrom: quorum,
-            ackedBy: quorum,
-            staleFor: .seconds(3_600),
-            softTimeout: .zero
-        )
+        let preset: CacheOptions = isStrict ? .strict(ttl: .seconds(60)) : .reloadable(ttl: .seconds(60))
+        let options = preset.with(copies: 3, staleFor: .seconds(3_600), softTimeout: .zero)
         let make = { @Sendable (peer: CachePeer) in makeDerived("pages", peer, from: makePrices(peer, options), Self.servingStale) }
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = make($0) }) { cluster in
             let pages = make(cluster.peers[0])
@@ -68,7 +61,7 @@ import Testing
 
     @Test(arguments: [false, true], [false, true])
     func refreshKeepsReadersFromWaiting(inputsRefresh: Bool, isIndirect: Bool) async throws {
-        let options = inputsRefresh ? Self.refreshing : CacheOptions(ttl: .seconds(60))
+        let options = inputsRefresh ? Self.refreshing : CacheOptions.reloadable(ttl: .seconds(60))
         let make = { @Sendable (peer: CachePeer) -> Strings in
             let prices = makePrices(peer, options)
             let input = isIndirect ? makeDerived("fragments", peer, from: prices, options) : prices
@@ -88,7 +81,7 @@ import Testing
     }
 
     @Test(arguments: ["fails", "hangs"]) func buildUsesTheCachedInputIfItsReloadDoesNotSucceed(outage: String) async throws {
-        let options = CacheOptions(ttl: .seconds(60))
+        let options = CacheOptions.reloadable(ttl: .seconds(60))
         let make = { @Sendable (peer: CachePeer) in makeDerived("pages", peer, from: makePrices(peer, options), Self.refreshing) }
         try await withTestCluster(3, prepare: { _ = make($0) }) { cluster in
             let pages = make(cluster.peers[0])
@@ -127,7 +120,9 @@ import Testing
     @Test func expiredValueIsNotServedInsteadOfUnstoredBuilds() async throws {
         try await withTestCluster(1) { [rows] cluster in
             let peer = cluster.peers[0]
-            let prices = peer.cache("prices", key: Int.self, value: String.self, codec: .utf8, options: .init(ttl: .seconds(60))) { _, _ in
+            let prices = peer.cache("prices", key: Int.self, value: String.self, codec: .utf8, options: .reloadable(ttl: .seconds(60))) {
+                _,
+                _ in
                 guard rows[0] != "fails" else { throw Outage() }
                 return Loaded(rows[0], isStored: rows[0] == "old")
             }

@@ -30,7 +30,7 @@ import Testing
     @Test func largeBatchSurvivesAnUnrelatedInvalidation() async throws {
         try await withProducts { peer, products in
             let built = Lock(0)
-            let options = CacheOptions(dependsOn: [products])
+            let options = CacheOptions.reloadable().with(dependsOn: [products])
             let summaries = peer.cache("summaries", key: Int.self, value: String.self, codec: .utf8, options: options, batch: 500) { ids in
                 built.withLock { $0 += ids.count }
                 return try await products.getMany(ids).mapValues { Loaded($0) }
@@ -48,7 +48,7 @@ import Testing
 
     @Test func batchWithTooManyInputsLogsAWarning() async throws {
         try await withProducts { peer, products in
-            let options = CacheOptions(dependsOn: [products])
+            let options = CacheOptions.reloadable().with(dependsOn: [products])
             let summaries = peer.cache("summaries", key: Int.self, value: String.self, codec: .utf8, options: options, batch: 500) { _ in
                 try await products.getMany(0..<200).mapValues { Loaded($0) }
             }
@@ -61,7 +61,7 @@ import Testing
         try await withProducts { peer, products in
             let eventLoop = testEventLoopGroup().next()
             let outside = LoaderContext.current
-            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { id in
+            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products])) { id in
                 let context = passesContext ? LoaderContext.current : outside
                 let promise = eventLoop.makePromise(of: String?.self)
                 await Task.detached {
@@ -79,7 +79,7 @@ import Testing
 
     @Test func handlerThatReadsNoInputStaysCached() async throws {
         try await withProducts { peer, products in
-            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
+            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products]))
             _ = try await pages.getOrLoadWithFallback(1) { _ in Loaded("about") }
             await products.invalidate(1)
             #expect(try await pages.getIfPresent(1) == "about")
@@ -89,7 +89,7 @@ import Testing
 
     @Test func auditFindsALostReadNextToARecordedOne() async throws {
         try await withProducts { peer, products in
-            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { _ in
+            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products])) { _ in
                 _ = try await products.get(1)
                 return try await Task.detached { try await products.get(2) }.value
             }
@@ -103,9 +103,10 @@ import Testing
 
     @Test(arguments: [false, true]) func inputThatIsOnlyReadWithoutTheContextLogsOneWarning(passesContext: Bool) async throws {
         try await withProducts { peer, products in
-            let ratings = peer.cache("ratings", key: Int.self, value: String.self)
+            let ratings = peer.cache("ratings", key: Int.self, value: String.self, options: .reloadable())
             let outside = LoaderContext.current
-            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products, ratings])) { id in
+            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [products, ratings]))
+            { id in
                 // With the context, only one build reads a rating, as a conditional read would.
                 let context = passesContext && id == 10 ? LoaderContext.current : outside
                 _ = try await Task.detached { try await context.run { try await ratings.get(id) } }.value
@@ -143,8 +144,8 @@ import Testing
     @Test(arguments: Build.allCases, [false, true]) func readOfAnUnlistedCacheLogsOneWarning(build: Build, listsProducts: Bool) async throws
     {
         try await withProducts { peer, products in
-            let ratings = peer.cache("ratings", key: Int.self, value: String.self)
-            let options = listsProducts ? CacheOptions(dependsOn: [products]) : CacheOptions()
+            let ratings = peer.cache("ratings", key: Int.self, value: String.self, options: .reloadable())
+            let options = listsProducts ? CacheOptions.reloadable().with(dependsOn: [products]) : CacheOptions.reloadable()
             let render = { @Sendable (id: Int) async throws -> String? in
                 _ = try await ratings.get(id)
                 return try await products.get(id)

@@ -19,7 +19,8 @@ import Testing
 
         init(_ peer: CachePeer, rows: Rows, builds: Rows) {
             func cache(_ name: String, from input: Cache<Int, String>, version: CacheOptions.Version? = nil) -> Cache<Int, String> {
-                peer.cache(name, key: Int.self, value: String.self, options: .init(version: version, dependsOn: [input])) { id in
+                peer.cache(name, key: Int.self, value: String.self, options: .reloadable().with(version: version, dependsOn: [input])) {
+                    id in
                     _ = builds.query(id)
                     return try await input.get(id) ?? "none"
                 }

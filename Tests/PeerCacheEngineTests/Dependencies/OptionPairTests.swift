@@ -124,7 +124,7 @@ import Testing
             }
             var replaced: Cache<Int, String>?
             if node.features.contains(.replaces) {
-                let oldOptions = CacheOptions(tier: false, acrossRegions: .nothing)
+                let oldOptions = CacheOptions.reloadable().with(tier: false, acrossRegions: .nothing)
                 replaced = peer.cache("old \(index)", key: Int.self, value: String.self, options: oldOptions)
                 options.replaces = replaced?.name
             }
@@ -182,7 +182,7 @@ import Testing
                 try await eventually("the regions are connected") { peer.snapshot().regions?.first?.isReached == true }
                 for source in model.graph.sharedSources {
                     let codec = OptionPairTests.makeCodec(for: model.graph.nodes[source])
-                    let writer = peer.cache("cache \(source)", key: Int.self, value: String.self, codec: codec)
+                    let writer = peer.cache("cache \(source)", key: Int.self, value: String.self, codec: codec, options: .reloadable())
                     try await waitForDerivedValues()
                     model.tables[source].set(1, "3")
                     await writer.invalidate(1)

@@ -1,6 +1,8 @@
 import PeerCache
 import PeerCacheTesting
 
+@testable import PeerCacheTestSupport
+
 /// A random acyclic graph of caches with random options. The first caches load rows, and the others combine values of earlier caches.
 struct RandomCacheGraph: Sendable {
     enum Feature: CaseIterable, Sendable {
@@ -12,7 +14,7 @@ struct RandomCacheGraph: Sendable {
         case noNearCache
         case threeCopies
         case memoryMax
-        case throwsIfUnreachable
+        case cacheOnly
         case audit
         case batch
         case getOrLoad
@@ -39,8 +41,15 @@ struct RandomCacheGraph: Sendable {
         /// The indices of the caches that this cache is built from.
         let inputs: [Int]
 
+        private var preset: CacheOptions {
+            if features.contains(.strict) {
+                return .strict(ttl: RandomCacheGraph.ttl)
+            }
+            return features.contains(.cacheOnly) ? .cacheOnly(ttl: RandomCacheGraph.ttl) : .reloadable(ttl: RandomCacheGraph.ttl)
+        }
+
         var options: CacheOptions {
-            var options = CacheOptions(ttl: RandomCacheGraph.ttl, tier: false, acrossRegions: .nothing)
+            var options = preset.with(tier: false, acrossRegions: .nothing)
             for feature in features {
                 switch feature {
                 case .refreshAt:
@@ -60,19 +69,13 @@ struct RandomCacheGraph: Sendable {
                     options.copies = 3
                 case .memoryMax:
                     options.memoryMax = .megabytes(2)
-                case .throwsIfUnreachable:
-                    options.throwsIfUnreachable = true
                 case .audit:
                     options.audit = .every(.seconds(1), keys: 2)
-                case .strict:
-                    options.copies = 3
-                    options.readFrom = 2
-                    options.ackedBy = 2
                 case .tier:
                     options.tier = true
                 case .otherRegion:
                     options.acrossRegions = .removals
-                case .batch, .getOrLoad, .getMany, .sourceVersions, .replaces:
+                case .cacheOnly, .strict, .batch, .getOrLoad, .getMany, .sourceVersions, .replaces:
                     break
                 }
             }

@@ -26,7 +26,7 @@ import Testing
         init(_ peer: CachePeer, _ rows: Rows, _ source: Source = .callersLoader, version: CacheOptions.Version? = nil) {
             self.rows = rows
             self.source = source
-            var options = source == .strict ? CacheOptions.strict : CacheOptions()
+            var options = source == .strict ? CacheOptions.strict : CacheOptions.reloadable()
             options.absentFor = .minutes(10)
             options.loadsOn = source == .ownersLoader ? .owner : .caller
             options.version = version
@@ -123,7 +123,8 @@ import Testing
             let rows = Rows()
             let all = cluster.peers.map { Roles($0, rows) }
             let menus = zip(cluster.peers, all).map { peer, roles in
-                peer.cache("menus", key: Int.self, value: String.self, options: .init(dependsOn: [roles.cache])) { [cache = roles.cache] in
+                peer.cache("menus", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [roles.cache])) {
+                    [cache = roles.cache] in
                     try await cache.get($0) ?? "guest"
                 }
             }
@@ -139,8 +140,8 @@ import Testing
     @Test func changeToAnInputRemovesAnAbsenceWithoutRecordedReads() async throws {
         try await withTestCluster(2) { cluster in
             let rows = Rows()
-            let input = cluster.peers[0].cache("input", key: Int.self, value: String.self)
-            let options = CacheOptions(absentFor: .minutes(10), dependsOn: [input])
+            let input = cluster.peers[0].cache("input", key: Int.self, value: String.self, options: .reloadable())
+            let options = CacheOptions.reloadable().with(absentFor: .minutes(10), dependsOn: [input])
             let derived = cluster.peers[0].cache("derived", key: Int.self, value: String.self, options: options) { rows.query($0) }
             try await cluster.settle()
             #expect(try await derived.getMany(Self.users).isEmpty)
@@ -157,7 +158,7 @@ import Testing
         try await withTestCluster(2) { cluster in
             let rows = Rows()
             let caches = cluster.peers.map { peer in
-                peer.cache("roles", key: Int.self, value: String.self, options: .init(absentFor: .minutes(10))) { id, _ in
+                peer.cache("roles", key: Int.self, value: String.self, options: .reloadable().with(absentFor: .minutes(10))) { id, _ in
                     let role = rows.query(id)
                     try await ClusterClock.sleep(for: .milliseconds(200))
                     return Loaded(role, tags: ["user"])

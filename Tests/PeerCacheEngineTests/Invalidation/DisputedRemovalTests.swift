@@ -21,7 +21,7 @@ import Testing
     private func duration(of removal: Removal, after prepare: (CachePeer) -> Void) async throws -> Duration {
         var elapsed = Duration.zero
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(2) }) { peer in
-            let cache = peer.cache("c", key: Int.self, value: String.self)
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
             let agreesAt = Lock(MonotonicTime.distantFuture)
             let acknowledgementCount = Lock(0)
             let script: ScriptedPeer.Script = { kind in
@@ -59,7 +59,7 @@ import Testing
 
     @Test func disagreeingMemberReceivesEveryBatchOfTags() async throws {
         try await withRunningPeer(testConfiguration()) { peer in
-            let cache = peer.cache("c", key: Int.self, value: String.self)
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
             let received = Lock(Set<HashedTag>())
             let answer: ScriptedPeer.Responder = { request, _ in
                 guard request.kind == .removeTags, let removals = try? WireTagRemovals(request.value) else { return false }

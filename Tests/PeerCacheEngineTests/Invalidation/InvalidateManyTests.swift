@@ -25,7 +25,7 @@ import Testing
 
     @Test func invalidateAcceptsAnySequence() async throws {
         let peer = try CachePeer.alone()
-        let cache = peer.cache("c", key: Int.self, value: String.self)
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
         for key in 0..<7 {
             try await cache.set(key, "old")
         }
@@ -102,13 +102,13 @@ import Testing
 
     @Test func keyThatIsASequenceCountsAsOneKey() async throws {
         let peer = try CachePeer.alone()
-        let folders = peer.cache("folders", key: Folder.self, value: String.self)
+        let folders = peer.cache("folders", key: Folder.self, value: String.self, options: .reloadable())
         try await folders.setMany([Folder(rawValue: 1): "parent", Folder(rawValue: 2): "child"])
         await folders.invalidate(Folder(rawValue: 1))
         try await folders.expect(Folder(rawValue: 1), nil)
         try await folders.expect(Folder(rawValue: 2), "child")
 
-        let blobs = peer.cache("blobs", key: [UInt8].self, value: String.self)
+        let blobs = peer.cache("blobs", key: [UInt8].self, value: String.self, options: .reloadable())
         try await blobs.set([1, 2], "old")
         await blobs.invalidate([1, 2])
         try await blobs.expect([1, 2], nil)

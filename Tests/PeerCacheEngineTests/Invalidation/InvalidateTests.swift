@@ -59,7 +59,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.failureDetection = .standard }) { cluster in
             let peers = cluster.peers
             let caches = peers.map { peer in
-                peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in database.value }
+                peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in database.value }
             }
             try await cluster.settle()
             let replica = caches[replicaIndex].untyped
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
     /// If there are too many pending keys to track individually, the whole cache is cleared.
     @Test func tooManyPendingKeysClearTheCache() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             let untyped = cache.untyped
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
@@ -135,7 +135,7 @@ import PeerCacheTestTraits
 
     @Test func retryQueueStaysBoundedIfWritesDiscardInvalidations() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             let untyped = cache.untyped
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
@@ -167,7 +167,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3) { cluster in
             let codec = ValueCodec<[UInt8]>.json.versioned { _ in 1 }
             let caches = cluster.peers.map {
-                $0.cache("c", key: Int.self, value: [UInt8].self, codec: codec, options: .init(copies: 3, ackedBy: 2))
+                $0.cache("c", key: Int.self, value: [UInt8].self, codec: codec, options: .cacheOnly())
             }
             try await cluster.settle()
             for key in 0..<20 {
@@ -186,7 +186,7 @@ import PeerCacheTestTraits
     /// the running operation ends.
     @Test func laterInvalidationStaysPending() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             let untyped = cache.untyped
             let key = untyped.descriptor.key(1.keyBytes)
             let invalidations = PendingRemovals(

@@ -29,7 +29,7 @@ import Testing
 
     @Test func fenceIsKeptUntilTheRemovalIsReplicated() async throws {
         try await withTestCluster(3) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             let untyped = caches[0].untyped
             try await cluster.settle()
             let remoteIDs = (0..<100).filter { !untyped.cluster.routing.isOwned(untyped.descriptor.hash($0.keyBytes)) }
@@ -52,7 +52,7 @@ import Testing
 
     @Test func fenceIsKeptWhileTheRemovalIsReplayedToANewOwner() async throws {
         try await withTestCluster(1) { cluster in
-            let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self).untyped
+            let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable()).untyped
             let key = untyped.descriptor.key(1.keyBytes)
             let stamp = untyped.cluster.makeStamp(above: .zero)
             untyped.invalidator.noteInvalidation(of: key, at: stamp, under: 0)
@@ -65,8 +65,8 @@ import Testing
     /// The call waits for the removal of derived values. In that time, the key can move to an owner that has missed its removal.
     @Test func batchReadsCheckTheFenceIfThePlacementChangesDuringTheInvalidation() async throws {
         let register = { @Sendable (peer: CachePeer) -> Cache<Int, String> in
-            let input = peer.cache("c", key: Int.self, value: String.self)
-            _ = peer.cache("derived", key: Int.self, value: String.self, options: .init(dependsOn: [input]))
+            let input = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
+            _ = peer.cache("derived", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [input]))
             return input
         }
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(30) }, prepare: { _ = register($0) }) { cluster in
@@ -98,7 +98,7 @@ import Testing
 
     @Test func fullJournalKeepsTheFenceWhileAReplicaHasTheOldValue() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             let untyped = caches[0].untyped
             try await cluster.settle()
             let replicas = [cluster.peers[1].cluster.me, cluster.peers[2].cluster.me]
@@ -125,7 +125,7 @@ import Testing
 
     @Test func fullJournalQueuesNothingIfAllReplicasRespond() async throws {
         try await withTestCluster(3) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             let untyped = caches[0].untyped
             try await cluster.settle()
             fillJournal(of: untyped)
@@ -142,7 +142,7 @@ import Testing
 
     @Test func unjournaledWriteTurnsAPendingInvalidationIntoAReplay() async throws {
         try await withTestCluster(1) { cluster in
-            let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self).untyped
+            let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable()).untyped
             let key = untyped.descriptor.key(1.keyBytes)
             let pending = untyped.fences.pendingRemovals
             pending.enqueue(.key(OwnedKey(key, of: untyped.descriptor)))
@@ -164,7 +164,7 @@ import Testing
     @Test func replayThatDoesNotFitWidensToTheCacheOnlyIfItsKeyWasInvalidated() async throws {
         try await withTestCluster(1) { cluster in
             let peer = cluster.peers[0]
-            let untyped = peer.cache("c", key: Int.self, value: String.self).untyped
+            let untyped = peer.cache("c", key: Int.self, value: String.self, options: .reloadable()).untyped
             let pending = PendingRemovals(
                 cluster: peer.cluster,
                 caches: peer.engine.caches,
@@ -183,7 +183,7 @@ import Testing
 
     @Test func invalidationsOfOtherKeysDoNotHideAValue() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
             try await cache.set(1, "session")
             invalidateOtherKeys(in: cache.untyped)
             #expect(try await cache.get(1) == "session")

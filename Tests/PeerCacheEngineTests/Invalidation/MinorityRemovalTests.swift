@@ -12,7 +12,7 @@ import Testing
     /// Runs `body` with three peers, of which the last is cut off.
     private func withMinority(_ body: (TestCluster, [Cache<Int, String>]) async throws -> Void) async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             try await cluster.settle()
             try setLinks(in: cluster, isBlocked: true)
             try await eventually("each side has declared the other dead") {

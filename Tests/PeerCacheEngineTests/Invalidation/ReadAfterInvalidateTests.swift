@@ -18,7 +18,7 @@ import PeerCacheTestTraits
 
     private func caches(_ cluster: TestCluster, _ source: GatedSource) -> [Cache<Int, String>] {
         cluster.peers.map {
-            $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: .init(nearFor: .seconds(600))) { _, _ in
+            $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: .reloadable().with(nearFor: .seconds(600))) { _, _ in
                 Loaded(try await source.load(), tags: ["all"])
             }
         }
@@ -93,7 +93,9 @@ import PeerCacheTestTraits
 
     @Test func pendingTagRemovalDoesNotHideOtherValues() async throws {
         try await withTestCluster(2) { cluster in
-            let cache = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) }[0]
+            let cache = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) }[
+                0
+            ]
             try await cluster.settle()
             for key in Self.keys {
                 try await cache.set(key, "v", tags: ["user:\(key)"])
@@ -110,7 +112,7 @@ import PeerCacheTestTraits
     /// must still receive the removal before the deadline.
     @Test func unresponsiveMemberDoesNotBlockRemovalAtOtherMembers() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             try await cluster.settle()
             try await cluster.pause(cluster.peers[2])
             _ = try await expectError(.indeterminate) { try await caches[0].removeAll(taggedAnyOf: ["a", "b"]) }

@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 
-/// Tests that a journal replay in a cache with `ackedBy: 2` ends only when no replica has the old value.
+/// Tests that a journal replay in a cache-only cache ends only when no replica has the old value.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ReplayReplicationTests {
     private static let id = 1
 

@@ -19,12 +19,12 @@ import PeerCacheTestTraits
     }
 
     @Test func valuesWithManyTagsSurviveHandoffAndAreRemovedByAnyTag() async throws {
-        try await withTestCluster(2, prepare: { _ = $0.cache("c", key: Int.self, value: String.self) }) { cluster in
-            let first = cluster.peers[0].cache("c", key: Int.self, value: String.self)
+        try await withTestCluster(2, prepare: { _ = $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }) { cluster in
+            let first = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             for key in Self.keys {
                 try await first.set(key, "v", tags: names("\(key)", 128))
             }
-            let joined = try await cluster.join().cache("c", key: Int.self, value: String.self)
+            let joined = try await cluster.join().cache("c", key: Int.self, value: String.self, options: .reloadable())
             try await cluster.stop(cluster.peers[0])
             #expect(try await joined.getMany(Self.keys).count == Self.keys.count)
             try await joined.removeAll(taggedAnyOf: (0..<20).map { "\($0):\(127 - $0)" })
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
 
     @Test func hundredThousandRemovalsLeaveOtherValuesAlone() async throws {
         try await withTestCluster(2, configure: { $0.requestTimeout = .seconds(60) }) { cluster in
-            let options = CacheOptions(nearFor: .zero)
+            let options = CacheOptions.reloadable().with(nearFor: .zero)
             let pages = cluster.peers.map { $0.cache("pages", key: Int.self, value: String.self, options: options) }
             let sessions = cluster.peers.map { $0.cache("sessions", key: Int.self, value: String.self, options: options) }
             try await cluster.settle()
@@ -73,7 +73,9 @@ import PeerCacheTestTraits
     @Test(arguments: [false, true]) func onlyNearEntriesWithTheTagAreRemoved(readsMany: Bool) async throws {
         try await withTestCluster(3) { cluster in
             let caches = cluster.peers.map {
-                $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: .init(nearFor: .seconds(600))) { key, _ in
+                $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: .reloadable().with(nearFor: .seconds(600))) {
+                    key,
+                    _ in
                     Loaded("v", tags: [["red"], ["blue"], []][key % 3])
                 }
             }
@@ -101,7 +103,7 @@ import PeerCacheTestTraits
     @Test(arguments: LoadingFixture.Kind.allCases) func readersShareALoadDespiteUnrelatedRemovals(kind: LoadingFixture.Kind) async throws {
         let source = GatedSource()
         try await LoadingFixture.withPeers(kind) { peers in
-            let options = kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions()
+            let options = kind == .strict ? CacheOptions.strict : CacheOptions.reloadable()
             let caches = peers.map {
                 $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: options) { _, _ in
                     Loaded(try await source.load(), tags: ["home"])
@@ -141,8 +143,8 @@ import PeerCacheTestTraits
                 $0.requestTimeout = .seconds(20)
             }
         ) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 3)) }
-            let others = cluster.peers.map { $0.cache("other", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 3)) }
+            let others = cluster.peers.map { $0.cache("other", key: Int.self, value: String.self, options: .reloadable()) }
             try await cluster.settle()
             for key in Self.keys {
                 try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : [])

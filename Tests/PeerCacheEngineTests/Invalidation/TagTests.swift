@@ -9,7 +9,7 @@ import PeerCacheTestTraits
 /// Tests that removing by tag removes the tagged values on all peers, and no other values.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TagTests {
     private func options(_ kind: LoadingFixture.Kind) -> CacheOptions {
-        kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(nearFor: .seconds(60))
+        kind == .strict ? CacheOptions.strict : CacheOptions.reloadable().with(nearFor: .seconds(60))
     }
 
     private func withCaches(_ kind: LoadingFixture.Kind, _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void) async throws {
@@ -79,7 +79,7 @@ import PeerCacheTestTraits
     @Test func valuesKeepTheirTags() async throws {
         try await withCluster(of: 2) { peers in
             func cache(_ peer: CachePeer) -> Cache<Int, String> {
-                peer.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(1_000), nearFor: .zero))
+                peer.cache("c", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(1_000)).with(nearFor: .zero))
             }
             let caches = peers.map(cache)
             for key in 0..<60 {
@@ -116,13 +116,13 @@ import PeerCacheTestTraits
     /// Values whose tag was removed can still be in the peers' memory. A peer that joins after the removal must not serve those values.
     @Test func joiningPeerLearnsEarlierTagRemovals() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             for key in 0..<100 {
                 try await caches[0].set(key, "v", tags: ["t"])
             }
             try await caches[1].removeAll(tagged: "t")
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
-            let cache = third.cache("c", key: Int.self, value: String.self)
+            let cache = third.cache("c", key: Int.self, value: String.self, options: .reloadable())
             try await withGracefulShutdown(third) {
                 try await eventually("three members", seconds: 50) { third.readiness.isReady && third.snapshot().memberCount == 3 }
                 for key in 0..<100 {

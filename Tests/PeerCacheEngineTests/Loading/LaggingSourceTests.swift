@@ -20,7 +20,7 @@ import PeerCacheTestTraits
         case primaryBackup
         case strict
 
-        var options: CacheOptions { self == .strict ? .strict : CacheOptions() }
+        var options: CacheOptions { self == .strict ? .strict : CacheOptions.reloadable() }
     }
 
     enum Read: CaseIterable {
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
     }
 
     private func summaries(_ peer: CachePeer, of rows: Strings, by read: Read) -> Strings {
-        peer.cache("summaries", key: Int.self, value: String.self, options: .init(dependsOn: [rows])) { key in
+        peer.cache("summaries", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [rows])) { key in
             _ = builds.query(key)
             switch read {
             case .get:
@@ -81,7 +81,7 @@ import PeerCacheTestTraits
     private func withRows(
         peers count: Int = 3,
         _ codec: ValueCodec<String>,
-        _ options: CacheOptions = .init(),
+        _ options: CacheOptions = .reloadable(),
         _ body: (TestCluster, [Strings]) async throws -> Void
     ) async throws {
         try await withTestCluster(count, configure: { $0.minimumPeers = min(count, 2) }, prepare: { _ = rows($0, codec, options) }) {
@@ -228,7 +228,7 @@ import PeerCacheTestTraits
     // MARK: Source lag
 
     @Test(arguments: [true, false]) func buildThatEndsAfterTheLagExpires(isVersioned: Bool) async throws {
-        let options = CacheOptions(staleFor: .minutes(10), sourceLag: isVersioned ? nil : .seconds(5))
+        let options = CacheOptions.reloadable().with(staleFor: .minutes(10), sourceLag: isVersioned ? nil : .seconds(5))
         try await withRows(peers: 1, isVersioned ? Self.versioned : .utf8, options) { cluster, rows in
             let summaries = summaries(cluster.peers[0], of: rows[0], by: .get)
             await rows[0].invalidate(0)
@@ -282,7 +282,9 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [true, false]) func lagOutlastsTheEvictionOfAnEntry(evictsValue: Bool) async throws {
-        try await withRows(peers: 1, .utf8, .init(nearFor: .zero, absentFor: .minutes(10), sourceLag: Self.lag)) { cluster, rows in
+        try await withRows(peers: 1, .utf8, .reloadable().with(nearFor: .zero, absentFor: .minutes(10), sourceLag: Self.lag)) {
+            cluster,
+            rows in
             try await Invalidation.key.run(in: rows[0])
             if evictsValue {
                 try await expect(rows, nil)
@@ -303,7 +305,7 @@ import PeerCacheTestTraits
     @Test(arguments: [true, false], Invalidation.allCases)
     func lagOutlastsADeploy(isVersioned: Bool, invalidation: Invalidation) async throws {
         let codec = isVersioned ? Self.versioned : .utf8
-        let options = CacheOptions(sourceLag: Self.lag)
+        let options = CacheOptions.reloadable().with(sourceLag: Self.lag)
         try await withRows(peers: 1, codec, options) { cluster, old in
             setReplica(to: "1")
             try await invalidation.run(in: old[0])
@@ -319,7 +321,7 @@ import PeerCacheTestTraits
 
     @Test func lagAppliesOnAnOwnerThatHasNotRegisteredTheCache() async throws {
         try await withTestCluster(3) { cluster in
-            let rows = rows(cluster.peers[0], .utf8, .init(sourceLag: .seconds(2)))
+            let rows = rows(cluster.peers[0], .utf8, .reloadable().with(sourceLag: .seconds(2)))
             try await cluster.settle()
             setReplica(to: "old")
             try await Invalidation.key.run(in: rows)
@@ -332,7 +334,7 @@ import PeerCacheTestTraits
     }
 
     @Test func valueWithATTLBelowTheLagIsRefreshed() async throws {
-        let options = CacheOptions(ttl: .seconds(4), nearFor: .zero, refreshAt: 0.2, sourceLag: Self.lag)
+        let options = CacheOptions.reloadable(ttl: .seconds(4)).with(nearFor: .zero, refreshAt: 0.2, sourceLag: Self.lag)
         try await withRows(peers: 1, .utf8, options) { _, rows in
             setReplica(to: "old")
             try await expect(rows, "old")

@@ -35,7 +35,7 @@ import PeerCacheTestTraits
         }
     }
 
-    private let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(300))
+    private let options = CacheOptions.reloadable().with(nearFor: .zero, loadTimeout: .seconds(300))
 
     @Test func ownerProbesACallerOnlyWhileItLoads() async throws {
         let loader = ManualLoader()
@@ -162,7 +162,7 @@ import PeerCacheTestTraits
     /// a miss just because it has no loader.
     @Test func loadAtFormerOwnerIsRedirected() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) }
             let former = caches[0].untyped
             let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.descriptor.hash($0.keyBytes)) })
             try await caches[1].set(key, "v")

@@ -28,7 +28,7 @@ import Testing
 
     /// The long `nearFor` keeps a load's age from causing another load.
     private func makeCache(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .seconds(10))) { _ in try await loadRow() }
+        peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .seconds(10))) { _ in try await loadRow() }
     }
 
     private func startLocalLoad(in cache: Cache<Int, String>) async throws -> Read {
@@ -88,7 +88,7 @@ import Testing
     /// Runs `body` while the first peer has two `getOrLoad` calls for a key of the second peer, which is paused.
     private func withSharedLoad(_ body: (TestCluster, _ holder: Read, _ waiter: Read) async throws -> Void) async throws {
         try await withTestCluster(3, configure: { $0.failureDetection = .standard }) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             try await cluster.settle()
             let owner = cluster.peers[1]
             let ownedKey = (0..<1_000).first { owner.cluster.routing.isOwned(caches[0].untyped.descriptor.hash($0.keyBytes)) }

@@ -45,7 +45,7 @@ import PeerCacheTesting
     @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
     func eachInstanceLimitsConcurrentLoads(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 3) { peers in
-            let (caches, gauges) = caches(peers, .init(nearFor: .zero, loadsOn: loadsOn)) { _ in
+            let (caches, gauges) = caches(peers, .reloadable().with(nearFor: .zero, loadsOn: loadsOn)) { _ in
                 try await ClusterClock.sleep(for: .milliseconds(1))
             }
             let found = try await caches[0].getMany(0..<9000)
@@ -61,7 +61,7 @@ import PeerCacheTesting
     @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
     func getManyStaysWithinLoadsMax(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 2, configure: { $0.limits.loadsMax = 5 }) { peers in
-            let (caches, gauges) = caches(peers, .init(nearFor: .zero, loadsOn: loadsOn)) { _ in
+            let (caches, gauges) = caches(peers, .reloadable().with(nearFor: .zero, loadsOn: loadsOn)) { _ in
                 try await ClusterClock.sleep(for: .milliseconds(1))
             }
             let found = try await caches[0].getMany(0..<500)
@@ -75,7 +75,8 @@ import PeerCacheTesting
     @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
     func loadsMayTakeLongerThanOneRequest(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(3) }) { peers in
-            let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3), loadsOn: loadsOn)  // The caller waits for 4 s.
+            // The caller waits for 4 s.
+            let options = CacheOptions.reloadable().with(nearFor: .zero, loadTimeout: .seconds(3), loadsOn: loadsOn)
             let (caches, gauges) = caches(peers, options) { _ in try await ClusterClock.sleep(for: .milliseconds(700)) }
             let found = try await caches[0].getMany(0..<800)
             #expect(found.count == 800)
@@ -87,7 +88,7 @@ import PeerCacheTesting
     func ownKeysLoadAtTheSameTimeAsTheOthers(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 3) { peers in
             let allLoads = Gauge()
-            let (caches, _) = caches(peers, .init(nearFor: .zero, loadsOn: loadsOn)) { _ in
+            let (caches, _) = caches(peers, .reloadable().with(nearFor: .zero, loadsOn: loadsOn)) { _ in
                 try await allLoads.run { try await ClusterClock.sleep(for: .milliseconds(200)) }
             }
             let found = try await caches[0].getMany(0..<40)
@@ -100,7 +101,7 @@ import PeerCacheTesting
     @Test(arguments: [CacheOptions.LoadsOn.caller, .owner])
     func cancellingGetManyCancelsItsLoads(loadsOn: CacheOptions.LoadsOn) async throws {
         try await withCluster(of: 2) { peers in
-            let (caches, gauges) = caches(peers, .init(nearFor: .zero, loadsOn: loadsOn)) { _ in
+            let (caches, gauges) = caches(peers, .reloadable().with(nearFor: .zero, loadsOn: loadsOn)) { _ in
                 try await ClusterClock.sleep(for: .seconds(1))
             }
             let call = Task { try await caches[0].getMany(0..<3000) }
@@ -122,7 +123,7 @@ import PeerCacheTesting
         _ body: (_ cache: Cache<Int, Int>, _ gauges: [Gauge], _ members: [CachePeer]) async throws -> Void
     ) async throws {
         try await withTestCluster(2, configure: { $0.requestTimeout = .seconds(3) }) { cluster in
-            let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3))  // The caller waits for 4 s.
+            let options = CacheOptions.reloadable().with(nearFor: .zero, loadTimeout: .seconds(3))  // The caller waits for 4 s.
             let (_, gauges) = caches(cluster.peers, options) { _ in try await ClusterClock.sleep(for: loadTime) }
             try await cluster.withObserver { observer in
                 let cache = observer.cache("many", key: Int.self, value: Int.self, codec: .json, options: options)
@@ -158,13 +159,13 @@ import PeerCacheTesting
         try await withTestCluster(2) { cluster in
             let calls = Gauge()
             let caches = cluster.peers.map { peer in
-                peer.cache("many", key: Int.self, value: Int.self, options: .init(loadsOn: .owner), batch: 1_000) { keys in
+                peer.cache("many", key: Int.self, value: Int.self, options: .reloadable().with(loadsOn: .owner), batch: 1_000) { keys in
                     try await calls.run { try await ClusterClock.sleep(for: .milliseconds(10)) }
                     return Dictionary(uniqueKeysWithValues: keys.map { ($0, Loaded($0)) })
                 }
             }
             try await cluster.withObserver { observer in
-                let reader = isObserver ? observer.cache("many", key: Int.self, value: Int.self) : caches[0]
+                let reader = isObserver ? observer.cache("many", key: Int.self, value: Int.self, options: .reloadable()) : caches[0]
                 // An observer's first call waits for its connections.
                 _ = try await reader.getMany(500..<520)
                 let callsBefore = calls.total

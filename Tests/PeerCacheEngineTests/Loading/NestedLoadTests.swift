@@ -19,7 +19,12 @@ import PeerCacheTestTraits
     /// Returns a cache in which key 1 has the value "new" at its owner. The near cache still has the value "old", as if the invalidation
     /// had not arrived yet.
     private func productsWithStaleNearEntry(_ peer: CachePeer) async throws -> Cache<Int, String> {
-        let products = peer.cache("products", key: Int.self, value: String.self, options: .init(nearFor: .seconds(600), nearSampling: 0))
+        let products = peer.cache(
+            "products",
+            key: Int.self,
+            value: String.self,
+            options: .reloadable().with(nearFor: .seconds(600), nearSampling: 0)
+        )
         try await products.set(1, "old")
         try await products.expect(1, "old")
         _ = products.untyped.descriptor.key(1.keyBytes).withView { key in
@@ -76,7 +81,9 @@ import PeerCacheTestTraits
                 [1: Loaded(try await read(products))]
             }.get(1)
         case .closure:
-            page = try await peer.cache("pages", key: Int.self, value: String.self).getOrLoad(1) { try await read(products) }
+            page = try await peer.cache("pages", key: Int.self, value: String.self, options: .reloadable()).getOrLoad(1) {
+                try await read(products)
+            }
         case .everywhere:
             let banner = peer.everywhere("banner", initially: "", refreshEvery: .seconds(60)) { try await read(products) ?? "" }
             try await eventually("the banner is loaded") { banner.age != nil }
@@ -90,7 +97,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer.alone()
         let products = try await productsWithStaleNearEntry(peer)
         let source = TestSource()
-        let pages = peer.cache("pages", key: Int.self, value: String.self)
+        let pages = peer.cache("pages", key: Int.self, value: String.self, options: .reloadable())
         source.answers(.hang)
         let running = Task { try await pages.getOrLoad(1) { try await source.load() } }
         try await eventually("a loader runs") { source.loads == 1 }
@@ -147,7 +154,7 @@ import PeerCacheTestTraits
 
     @Test func getOrLoadRunsOnTheCallersActor() async throws {
         let peer = try CachePeer.alone()
-        #expect(try await Renderer().page(from: peer.cache("pages", key: Int.self, value: String.self)) == "page 1")
+        #expect(try await Renderer().page(from: peer.cache("pages", key: Int.self, value: String.self, options: .reloadable())) == "page 1")
         withExtendedLifetime(peer) {}
     }
 
@@ -181,7 +188,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [Read.get, .getMany, .getOrLoad]) func parentAndChildShareABatch(read: Read) async throws {
         let peer = try CachePeer.alone()
-        let cache = paths(on: peer, .init(loadTimeout: .seconds(5))) { cache, ids in
+        let cache = paths(on: peer, .reloadable().with(loadTimeout: .seconds(5))) { cache, ids in
             if read == .getMany {
                 return try await cache.getMany(ids)
             }
@@ -198,7 +205,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: LoadingFixture.Kind.allCases) func batchesOfDifferentPeersReadEachOthersKeys(kind: LoadingFixture.Kind) async throws {
         try await LoadingFixture.withPeers(kind) { peers in
-            let options = kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions()
+            let options = kind == .strict ? CacheOptions.strict : CacheOptions.reloadable()
             let caches = peers.map { paths(on: $0, options) }
             try await LoadingFixture.answers(peers)
             try await expectPaths(Array(1..<130), in: caches[0])
@@ -209,7 +216,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer.alone()
         let own = Lock<Cache<Int, String>?>(nil)
         let aliases = peer.cache("aliases", key: Int.self, value: String.self) { try await own.withLock { $0 }?.get($0) }
-        let cache = paths(on: peer, .init(loadTimeout: .seconds(5))) { try await aliases.getMany($1) }
+        let cache = paths(on: peer, .reloadable().with(loadTimeout: .seconds(5))) { try await aliases.getMany($1) }
         own.withLock { $0 = cache }
         try await expectPaths([4, 45, 7], in: cache)
         withExtendedLifetime(peer) {}
@@ -218,7 +225,7 @@ import PeerCacheTestTraits
     @Test func parentsThatAreNotInTheBatchAreLoadedOnceAndStored() async throws {
         let peer = try CachePeer.alone()
         let calls = Lock(0)
-        let cache = paths(on: peer, .init()) { cache, ids in
+        let cache = paths(on: peer, .reloadable()) { cache, ids in
             calls.withLock { $0 += 1 }
             return try await cache.getMany(ids)
         }
@@ -267,7 +274,7 @@ import PeerCacheTestTraits
     @Test func keyThatDependsOnItselfTimesOut() async throws {
         let peer = try CachePeer.alone()
         let calls = Lock(0)
-        let cache = paths(on: peer, .init(loadTimeout: .milliseconds(500))) { cache, _ in
+        let cache = paths(on: peer, .reloadable().with(loadTimeout: .milliseconds(500))) { cache, _ in
             calls.withLock { $0 += 1 }
             return try await cache.getMany([1])
         }

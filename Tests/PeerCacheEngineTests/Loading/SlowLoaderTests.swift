@@ -17,7 +17,7 @@ import Testing
         }
         try await withTestCluster(3) { cluster in
             let caches = cluster.peers.map { peer in
-                peer.cache("slow", key: Int.self, value: String.self, options: .init(ttl: .seconds(1))) { _ in try await load() }
+                peer.cache("slow", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(1))) { _ in try await load() }
             }
             try await cluster.settle()
             try await withThrowingTaskGroup(of: String?.self) { group in

@@ -187,7 +187,7 @@ import PeerCacheTestTraits
         let value = String(repeating: "x", count: bytes)
         let source = TestSource()
         source.answers(.failure)
-        let options = CacheOptions(ttl: .seconds(60), nearFor: .zero, staleFor: .seconds(600))
+        let options = CacheOptions.reloadable(ttl: .seconds(60)).with(nearFor: .zero, staleFor: .seconds(600))
         func cache(_ peer: CachePeer) -> Cache<Int, String> {
             peer.cache("c", key: Int.self, value: String.self, options: options) { _ in try await source.load() }
         }
@@ -223,7 +223,7 @@ import PeerCacheTestTraits
                 key: Int.self,
                 value: Row.self,
                 codec: .json.versioned { $0.version },
-                options: CacheOptions(ttl: .milliseconds(64), nearFor: .zero, staleFor: .seconds(60))
+                options: .reloadable(ttl: .milliseconds(64)).with(nearFor: .zero, staleFor: .seconds(60))
             ) { _ in row.withLock { $0 } }
             #expect(try await cache.get(1) == Row(version: 5))
             row.withLock { $0.version = 4 }
@@ -236,8 +236,10 @@ import PeerCacheTestTraits
 
     @Test func outOfRangeOptionsAreRejected() async throws {
         let impossible: [CacheOptions] = [
-            .init(refreshAt: 1), .init(refreshAt: -0.1), .init(refreshAt: .nan), .init(staleFor: .seconds(-1)),
-            .init(staleFor: .seconds(400 * 86_400)), .init(softTimeout: .seconds(-1)), .init(absentFor: .seconds(-1)),
+            .reloadable().with(refreshAt: 1), .reloadable().with(refreshAt: -0.1), .reloadable().with(refreshAt: .nan),
+            .reloadable().with(staleFor: .seconds(-1)),
+            .reloadable().with(staleFor: .seconds(400 * 86_400)), .reloadable().with(softTimeout: .seconds(-1)),
+            .reloadable().with(absentFor: .seconds(-1)),
         ]
         for options in impossible {
             let peer = try CachePeer(configuration: testConfiguration())

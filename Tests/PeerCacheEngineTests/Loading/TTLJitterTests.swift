@@ -90,7 +90,9 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [-0.1, 1, .nan, .infinity]) func outOfRangeJitterIsRejected(jitter: Double) async throws {
-        let error = #expect(throws: PeerCacheError.self) { try CacheOptions(ttlJitter: jitter).validate(cache: "c") }
+        let error = #expect(throws: PeerCacheError.self) {
+            try CacheOptions.reloadable().with(ttlJitter: jitter).validate(cache: "c", canLoadOwnKeys: true)
+        }
         #expect(error?.code == .invalidConfiguration)
         #expect(error?.message.contains("ttlJitter") == true)
     }

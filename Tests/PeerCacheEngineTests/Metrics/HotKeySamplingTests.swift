@@ -12,7 +12,12 @@ import PeerCacheTestTraits
     /// every time.
     @Test func nearHitsOfGetManySampleEveryKey() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: Int.self, options: .init(nearFor: .seconds(3600), nearSampling: 16))
+            let cache = peers[0].cache(
+                "c",
+                key: Int.self,
+                value: Int.self,
+                options: .reloadable().with(nearFor: .seconds(3600), nearSampling: 16)
+            )
             for key in 0..<8 {
                 try await cache.set(key, key)
             }

@@ -63,7 +63,7 @@ import Testing
     /// Each number takes two bytes as JSON, and eight bytes in memory.
     @Test func nearCacheHoldsAtMostTwiceItsBudgetOfDecodedValues() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("numbers", key: Int.self, value: [Int].self)
+            let cache = peers[0].cache("numbers", key: Int.self, value: [Int].self, options: .reloadable())
             let numbers = Array(repeating: 1, count: 2000)
             for key in 0..<800 {
                 try await cache.set(key, numbers)
@@ -86,7 +86,7 @@ import Testing
         }
         try await withCluster(of: 1) { peers in
             let pageBytes = 64 << 10
-            var options = CacheOptions()
+            var options = CacheOptions.reloadable()
             options.sharesObjects = true
             let compressed = ValueCodec<Page>.json.compressed()
             let codec = isVersioned ? compressed.versioned { _ in 1 } : compressed

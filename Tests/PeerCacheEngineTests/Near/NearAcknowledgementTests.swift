@@ -55,7 +55,7 @@ import Testing
         try await healing
     }
 
-    @Test(arguments: Change.allCases, [CacheOptions(), .cacheOnly()])
+    @Test(arguments: Change.allCases, [CacheOptions.reloadable(), .cacheOnly()])
     func changeWaitsForAHealthyReader(change: Change, options: CacheOptions) async throws {
         try await withCluster(of: 4) { peers in
             let near = try await NearCluster(peers, options: options)
@@ -75,7 +75,7 @@ import Testing
     /// The first change has made the directory forget the reader.
     @Test func secondChangeWaitsForTheInvalidationOfTheFirst() async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             try await withDelayedReader(near) {
                 async let first: Void = near.owner.remove(near.key)
                 try await ClusterClock.sleep(for: .milliseconds(5))
@@ -88,7 +88,7 @@ import Testing
 
     @Test(arguments: [0, 1]) func updateThatFindsItsResultStoredWaitsForTheEarlierInvalidation(caller: Int) async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             try await withDelayedReader(near) {
                 async let first: Void = near.owner.set(near.key, "new")
                 try await ClusterClock.sleep(for: .milliseconds(5))
@@ -118,7 +118,7 @@ import Testing
 
     @Test func changeWaitsForTheInvalidationOfADisplacedKey() async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             let hash = near.owner.untyped.descriptor.hash(near.key.keyBytes)
             try await withDelayedReader(near) {
                 // These hashes share the key's place in the directory.
@@ -139,7 +139,7 @@ import Testing
 
     @Test func slowReaderDelaysOnlyTheChangeThatFindsItSlow() async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             try near.setLink(isBlocked: true)
             let first = await NearCluster.duration { await near.writer.invalidate(near.keys[0]) }
             #expect(first < .milliseconds(350))
@@ -151,7 +151,7 @@ import Testing
 
     @Test func confirmedInvalidationWaitsForAReaderThatOnlyTheOwnerCannotReach() async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             try near.setLink(isBlocked: true)
             try #require(near.reader.nearValue(near.key) == "old")
             try await near.caches[1].invalidateConfirmed(near.key)
@@ -162,7 +162,7 @@ import Testing
 
     @Test(arguments: [0, 1]) func confirmedInvalidationThrowsWhileASickReaderMayServeTheOldValue(caller: Int) async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             try near.setLink(isBlocked: true)
             try peers[1].setLink(to: peers[2], isBlocked: true)
             for _ in 0..<2 {
@@ -192,7 +192,7 @@ import Testing
 
     @Test func keyWithoutReadersWaitsForNobody() async throws {
         try await withCluster(of: 4) { peers in
-            let near = try await NearCluster(peers, options: CacheOptions())
+            let near = try await NearCluster(peers, options: .reloadable())
             try await near.owner.remove(near.key)
             try near.setLink(isBlocked: true)
             let duration = try await NearCluster.duration { try await near.owner.set(near.key, "new") }

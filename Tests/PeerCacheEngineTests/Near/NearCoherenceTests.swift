@@ -26,7 +26,7 @@ private final class Number: Sendable {
 /// Tests near-cache invalidation. Entries live for an hour here, so an entry disappears only if its owner invalidates it or the reader
 /// detects a lost invalidation.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct NearCoherenceTests {
-    private static let options = CacheOptions(copies: 1, nearFor: .seconds(3600), nearSampling: 1)
+    private static let options = CacheOptions.reloadable().with(copies: 1, nearFor: .seconds(3600), nearSampling: 1)
 
     /// Registers the cache on each peer, and waits for the slot transfers that the registration starts. Peers create no near-cache entries
     /// until those transfers have finished.
@@ -221,10 +221,9 @@ private final class Number: Sendable {
     }
 
     @Test func strictCachesDisableNearCacheByDefault() {
-        #expect(CacheOptions().effectiveNearFor == .seconds(1))
-        #expect(CacheOptions(copies: 3, ackedBy: 2).effectiveNearFor == .seconds(1))
-        #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2).effectiveNearFor == .zero)
-        #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, nearFor: .seconds(2)).effectiveNearFor == .seconds(2))
+        #expect(CacheOptions.reloadable().effectiveNearFor == .seconds(1))
+        #expect(CacheOptions.strict.effectiveNearFor == .zero)
+        #expect(CacheOptions.strict.with(nearFor: .seconds(2)).effectiveNearFor == .seconds(2))
     }
 
     // MARK: Scripted owner

@@ -11,7 +11,7 @@ import PeerCacheTestTraits
     /// To prove that the counter detects allocations, the test also measures a lookup that copies the key.
     @Test(.enabled(if: isCounting, "allocations cannot be counted here")) func nearHitDoesNotAllocate() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(nearFor: .seconds(3600))
+            let options = CacheOptions.reloadable().with(nearFor: .seconds(3600))
             // Register the caches on all peers. If the owner does not know a cache, the caller loads the key and does not store it.
             let numbers = peers.map { $0.cache("numbers", key: Int.self, value: String.self, options: options) { "value \($0)" } }[0]
             let names = peers.map { $0.cache("names", key: String.self, value: [UInt8].self, options: options) { Array($0.utf8) } }[0]

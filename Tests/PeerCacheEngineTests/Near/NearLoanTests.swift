@@ -24,7 +24,7 @@ import Testing
     /// Reads the hot keys until the near cache has adjusted, and returns its cost.
     @discardableResult
     private func readHotKeys(on peer: CachePeer) async throws -> Int {
-        let options = CacheOptions(nearFor: .seconds(3_600))
+        let options = CacheOptions.reloadable().with(nearFor: .seconds(3_600))
         let cache = peer.cache("hot", key: Int.self, value: [UInt8].self, options: options) { _ in Self.value }
         for _ in 0..<2 {
             for key in Self.hotKeys {
@@ -36,7 +36,7 @@ import Testing
     }
 
     private func filler(on peer: CachePeer) -> Cache<Int, [UInt8]> {
-        peer.cache("filler", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero))
+        peer.cache("filler", key: Int.self, value: [UInt8].self, options: .reloadable().with(copies: 1, nearFor: .zero))
     }
 
     private func leaveGapsInTheStore(of peer: CachePeer) async throws {
@@ -83,7 +83,7 @@ import Testing
     @Test func loanGrowsForLargeValues() async throws {
         try await withPeers(1) { cluster in
             let peer = cluster.peers[0]
-            let options = CacheOptions(nearFor: .seconds(3_600))
+            let options = CacheOptions.reloadable().with(nearFor: .seconds(3_600))
             let cache = peer.cache("large", key: Int.self, value: [UInt8].self, options: options) { _ in
                 [UInt8](repeating: 1, count: 210_000)
             }

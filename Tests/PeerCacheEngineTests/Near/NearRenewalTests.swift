@@ -14,7 +14,7 @@ import Testing
 
     private func caches(
         _ peers: [CachePeer],
-        _ options: CacheOptions = .init(),
+        _ options: CacheOptions = .reloadable(),
         loader: (@Sendable (Int) async throws -> String?)? = nil
     ) async throws -> [Strings] {
         let caches = peers.map { $0.cache("near", key: Int.self, value: String.self, options: options, loader: loader) }
@@ -173,9 +173,9 @@ import Testing
     @Test func valueReturnedAfterAFailedLoadIsNotNearCached() async throws {
         struct Failure: Error {}
         try await withCluster(of: 2) { peers in
-            let owner = try await caches([peers[1]], .init(copies: 1))[0]
+            let owner = try await caches([peers[1]], .reloadable().with(copies: 1))[0]
             let key = try key(ownedBy: peers[1], owner)
-            let reader = try await caches([peers[0]], .init(copies: 1)) { key in
+            let reader = try await caches([peers[0]], .reloadable().with(copies: 1)) { key in
                 try await owner.set(key, "old")
                 throw Failure()
             }[0]
@@ -295,7 +295,7 @@ import Testing
     @Test(arguments: [0, 1]) func nearHitsTriggerRefreshes(owner: Int) async throws {
         let rows = Rows()
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers, .init(ttl: .seconds(6), refreshAt: 0.5)) { key in
+            let caches = try await caches(peers, .reloadable(ttl: .seconds(6)).with(refreshAt: 0.5)) { key in
                 try await ClusterClock.sleep(for: .milliseconds(200))
                 return rows.query(key)
             }
@@ -319,7 +319,7 @@ import Testing
                 $0.eviction = .lru
             }
         ) { peers in
-            let caches = try await caches(peers, .init(copies: 3))
+            let caches = try await caches(peers, .reloadable().with(copies: 3))
             let hot = try key(ownedBy: peers[1], caches[0])
             let cold = -1
             for key in [hot, cold] {
@@ -381,7 +381,7 @@ import Testing
 
     @Test func strictCacheDoesNotRenewEntries() async throws {
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
-            let caches = try await caches(peers, .init(copies: 3, readFrom: 2, ackedBy: 2, nearFor: .seconds(1)))
+            let caches = try await caches(peers, .strict.with(nearFor: .seconds(1)))
             try await eventually("the value is stored") { (try? await caches[1].set(1, "value")) != nil }
             try await caches[0].expect(1, "value")
             #expect(caches[0].nearValue(1) == "value")
@@ -397,7 +397,7 @@ import Testing
             let key = try key(ownedBy: peers[1], cache)
             try await eventually("the value is stored") { (try? await cache.set(key, "old")) != nil }
             try await warm(cache, key, "old")
-            try await caches([peers[1]], .init(nearFor: .zero))[0].set(key, "new")
+            try await caches([peers[1]], .reloadable().with(nearFor: .zero))[0].set(key, "new")
             try await ClusterClock.sleep(for: .milliseconds(5))
             #expect(cache.nearValue(key) == nil)
         }
@@ -449,7 +449,7 @@ import Testing
     @Test(arguments: Seeds.sweep(1...3)) func noHitIsStaleForLongerThanNearFor(seed: UInt64) async throws {
         try await withTestCluster(4, configure: { $0 = testConfiguration() }) { cluster in
             let peers = cluster.peers
-            let caches = try await caches(peers, .init(copies: 1))
+            let caches = try await caches(peers, .reloadable().with(copies: 1))
             let keys = 0..<12
             /// For each key, the time at which each version was overwritten.
             let overwritten = Lock<[Int: [Int: MonotonicTime]]>([:])

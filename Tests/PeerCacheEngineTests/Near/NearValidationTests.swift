@@ -13,7 +13,7 @@ import Testing
 @Suite(.simulated, .timeLimit(.minutes(5))) final class NearValidationTests: Sendable {
     private typealias Strings = Cache<Int, String>
 
-    private static let options = CacheOptions(nearFor: .seconds(3600))
+    private static let options = CacheOptions.reloadable().with(nearFor: .seconds(3600))
     private let decodes = Lock(0)
 
     private func cache(_ peer: CachePeer, _ options: CacheOptions = options) -> Strings {
@@ -119,7 +119,7 @@ import Testing
 
     @Test func validatedEntriesEndWithTheirTagsAndTTL() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = try await filledCaches(peers, 0..<40, CacheOptions(ttl: .seconds(5), nearFor: .seconds(5)))
+            let caches = try await filledCaches(peers, 0..<40, CacheOptions.reloadable(ttl: .seconds(5)).with(nearFor: .seconds(5)))
             try await ClusterClock.sleep(for: .seconds(2))
             peers[0].engine.coherence.near.markPossiblyStale(Slot.all)
             try await waitForValidation()

@@ -7,13 +7,56 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests values that are class instances. A reader's changes to its object must not be visible to other readers.
+/// Tests values that are or contain class instances. A reader's changes to its object must not be visible to other readers.
 @Suite(.simulated) struct ObjectTests {
     private final class Row: Codable, @unchecked Sendable {  // Unchecked, because the tests mutate each object in only one task.
         var text: String
 
         init(_ text: String) {
             self.text = text
+        }
+    }
+
+    private struct Cart: Codable {
+        var row: Row?
+    }
+
+    /// Only some values of the type contain an object, so one near cache has both decoded and encoded entries.
+    @Test(arguments: [CacheOptions.reloadable(), .cacheOnly()]) func objectsInStructuresAreNotShared(options: CacheOptions) async throws {
+        try await withCluster(of: 3) { peers in
+            let caches = peers.map { $0.cache("carts", key: Int.self, value: Cart.self, options: options) }
+            let keys = 0..<12
+            for key in keys {
+                try await caches[0].set(key, Cart(row: key.isMultiple(of: 2) ? nil : Row("saved")))
+            }
+            for cache in caches {
+                for _ in 0..<5 {
+                    for key in keys {
+                        for cart in try await [cache.get(key), cache.getMany([key])[key], cache.getIfPresent(key)] {
+                            #expect(try #require(cart).row?.text == (key.isMultiple(of: 2) ? nil : "saved"))
+                            cart?.row?.text = "unsaved"
+                        }
+                    }
+                    try await ClusterClock.sleep(for: .milliseconds(100))
+                }
+                #expect(cache.untyped.statistics.counters.value(.nearHits) > 0)
+            }
+        }
+    }
+
+    @Test(arguments: [false, true]) func everywhereValueSharesObjectsOnlyOnRequest(sharesObjects: Bool) async throws {
+        try await withCluster(of: 2) { peers in
+            let carts = peers.map { peer in
+                peer.everywhere("cart", initially: Cart(row: Row("saved")), refreshEvery: .hours(1), sharesObjects: sharesObjects) {
+                    Cart(row: Row("saved"))
+                }
+            }
+            for cart in carts {
+                #expect((cart.value.row === cart.value.row) == sharesObjects)
+                try await cart.waitUntilLoaded()
+                cart.value.row?.text = "unsaved"
+                #expect(cart.value.row?.text == (sharesObjects ? "unsaved" : "saved"))
+            }
         }
     }
 
@@ -55,7 +98,7 @@ import PeerCacheTestTraits
     /// Readers share the object even if their process does not own the key and has the object only in its near cache.
     @Test func sharesObjectsReturnsTheSameInstance() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(nearFor: .seconds(60), sharesObjects: true)
+            let options = CacheOptions.reloadable().with(nearFor: .seconds(60), sharesObjects: true)
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") } }
             for key in 0..<6 {
                 let first = try await caches[0].get(key)
@@ -69,7 +112,7 @@ import PeerCacheTestTraits
     /// Readers decode the near-cache entry instead of sending a request.
     @Test func objectsAreServedFromNearCache() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(nearFor: .seconds(60))
+            let options = CacheOptions.reloadable().with(nearFor: .seconds(60))
             let cache = peers[0].cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") }
             for key in 0..<6 {
                 let before = cache.untyped.statistics.counters.value(.nearHits)
@@ -80,17 +123,21 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func noticeAboutClassValuesIsLoggedOnce() throws {
+    @Test func noticeAboutClassValuesIsLoggedOnce() async throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone {
             $0.logger = log.logger
             $0.logger.logLevel = .notice
         }
-        for _ in 0..<2 {
-            _ = peer.cache("rows", key: Int.self, value: [Int: Row?].self)
+        let rows = peer.cache("rows", key: Int.self, value: [Int: Row?].self) { [$0: Row("row")] }
+        let options = CacheOptions.reloadable().with(sharesObjects: true)
+        let shared = peer.cache("shared", key: Int.self, value: Row.self, options: options) { _ in Row("row") }
+        let texts = peer.cache("texts", key: Int.self, value: [String?].self) { _ in ["text"] }
+        for key in 0..<2 {
+            _ = try await rows.get(key)
+            _ = try await shared.get(key)
+            _ = try await texts.get(key)
         }
-        _ = peer.cache("shared", key: Int.self, value: Row.self, options: .init(sharesObjects: true))
-        _ = peer.cache("texts", key: Int.self, value: [String?].self)
         let lines = log.lines.filter { $0.contains("sharesObjects") }
         try #require(lines.count == 1, "\(lines)")
         #expect(lines[0].contains("rows"), "\(lines)")

@@ -48,7 +48,7 @@ import Testing
     /// With the default options, a change returns before it has been replicated.
     @Test(arguments: Change.allCases, 0..<3) func copyIsNotReadAfterAChangeHasReturned(change: Change, writer: Int) async throws {
         try await withCluster(of: 3) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try await cluster.warmUp()
             #expect(cluster.ownCopy(of: cluster.key) == "old")
             try await change.apply(to: cluster.key, in: cluster.caches[writer])
@@ -58,7 +58,7 @@ import Testing
 
     @Test func copyIsReadAgainOnceTheChangeHasArrived() async throws {
         try await withCluster(of: 2) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try await cluster.warmUp()
             try await cluster.owner.set(cluster.key, "new")
             try await ClusterClock.sleep(for: .milliseconds(10))
@@ -69,7 +69,7 @@ import Testing
     /// A large value can arrive long after its invalidation. This test simulates that by starting a write without sending it.
     @Test func copyIsNotReadWhileAWriteIsInFlight() async throws {
         try await withCluster(of: 2) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try await cluster.warmUp()
             let untyped = cluster.owner.untyped
             let replication = untyped.owner.writes.replication
@@ -85,7 +85,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [CacheOptions(), .cacheOnly()]) func nearEntryOfACopyIsInvalidated(options: CacheOptions) async throws {
+    @Test(arguments: [CacheOptions.reloadable(), .cacheOnly()]) func nearEntryOfACopyIsInvalidated(options: CacheOptions) async throws {
         try await withCluster(of: 3) { peers in
             let cluster = try await ReplicaCluster(peers, options: options)
             try await cluster.warmUp()
@@ -116,7 +116,7 @@ import Testing
 
     @Test func cutOffReplicaStopsReadingWithinNearFor() async throws {
         try await withCluster(of: 3) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions(nearFor: .milliseconds(600)))
+            let cluster = try await ReplicaCluster(peers, options: .reloadable().with(nearFor: .milliseconds(600)))
             try await cluster.warmUp()
             try cluster.setLink(isBlocked: true)
             try await ClusterClock.sleep(for: .milliseconds(300))
@@ -129,7 +129,9 @@ import Testing
         }
     }
 
-    @Test(arguments: [CacheOptions(), .cacheOnly()]) func replicaThatHasMissedAWriteAsksTheOwner(options: CacheOptions) async throws {
+    @Test(arguments: [CacheOptions.reloadable(), .cacheOnly()]) func replicaThatHasMissedAWriteAsksTheOwner(
+        options: CacheOptions
+    ) async throws {
         try await withCluster(of: 3) { peers in
             let cluster = try await ReplicaCluster(peers, options: options)
             try await cluster.warmUp()
@@ -147,7 +149,7 @@ import Testing
     }
 
     /// A deploy that raises `limits.valueBytesMax` or `memory` gives the owner a higher limit than its replica. The second size needs chunks.
-    @Test(arguments: [10_000, 600_000], [CacheOptions(), .cacheOnly()])
+    @Test(arguments: [10_000, 600_000], [CacheOptions.reloadable(), .cacheOnly()])
     func copyIsNotReadAfterAWriteAboveTheReplicasLimit(byteCount: Int, options: CacheOptions) async throws {
         let peerCount = Lock(0)
         let limitSecondPeer: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
@@ -183,7 +185,7 @@ import Testing
     /// The replica does not hear from the caller, and it has never been a reader of the owner.
     @Test(arguments: [false, true]) func copyIsNotReadAfterAMissedBulkRemoval(byTag: Bool) async throws {
         try await withCluster(of: 3) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try peers[2].setLink(to: peers[1], isBlocked: true)
             if byTag {
                 await cluster.caches[2].invalidate(tagged: "tag")
@@ -198,7 +200,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [CacheOptions(), .cacheOnly()]) func noCopyIsStaleWhileAnOwnerLeaves(options: CacheOptions) async throws {
+    @Test(arguments: [CacheOptions.reloadable(), .cacheOnly()]) func noCopyIsStaleWhileAnOwnerLeaves(options: CacheOptions) async throws {
         try await withCluster(of: 4) { peers in
             let cluster = try await ReplicaCluster(peers, options: options)
             try await cluster.warmUp()

@@ -9,7 +9,7 @@ import Testing
 
 /// Tests that a replica reads its own store, and what those reads cost and count for. All durations are virtual.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct ReplicaReadTests {
-    @Test(arguments: [CacheOptions(), .cacheOnly()]) func replicaServesEveryKindOfRead(options: CacheOptions) async throws {
+    @Test(arguments: [CacheOptions.reloadable(), .cacheOnly()]) func replicaServesEveryKindOfRead(options: CacheOptions) async throws {
         try await withCluster(of: 2) { peers in
             let cluster = try await ReplicaCluster(peers, options: options)
             try await cluster.warmUp()
@@ -45,7 +45,7 @@ import Testing
 
     @Test func replicaThatLacksTheKeyAsksTheOwner() async throws {
         try await withCluster(of: 2) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try await cluster.warmUp()
             let untyped = cluster.owner.untyped
             let key = untyped.descriptor.key(cluster.key.keyBytes)
@@ -58,7 +58,7 @@ import Testing
 
     @Test func cacheWithoutANearCacheAlwaysAsksTheOwner() async throws {
         try await withCluster(of: 2) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions(nearFor: .zero))
+            let cluster = try await ReplicaCluster(peers, options: .reloadable().with(nearFor: .zero))
             for key in cluster.keys {
                 try await cluster.replica.expect(key, "old")
                 try await ClusterClock.sleep(for: .milliseconds(100))
@@ -70,7 +70,7 @@ import Testing
     @Test func replicaWithOtherCopiesAsksTheOwner() async throws {
         try await withCluster(of: 2) { peers in
             let cluster = try await ReplicaCluster(peers) { peer in
-                peer.cache("rows", key: Int.self, value: String.self, options: CacheOptions(copies: peer === peers[0] ? 3 : 2))
+                peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(copies: peer === peers[0] ? 3 : 2))
             }
             for _ in 0..<20 {
                 #expect(cluster.ownCopy(of: cluster.key) == nil)
@@ -88,7 +88,7 @@ import Testing
             if wasReadEarlier {
                 try await cluster.warmUp()
                 // The replica goes on renewing, but only for a near-cache entry of another cache.
-                let others = peers.map { $0.cache("other", key: Int.self, value: Int.self, options: CacheOptions(copies: 1)) }
+                let others = peers.map { $0.cache("other", key: Int.self, value: Int.self, options: .reloadable().with(copies: 1)) }
                 let key = try #require((0..<100).first { peers[0].cluster.routing.isOwned(others[0].untyped.descriptor.hash($0.keyBytes)) })
                 try await others[0].set(key, 1)
                 for _ in 0..<250 {
@@ -106,7 +106,7 @@ import Testing
 
     @Test func longNearForDoesNotProlongASubscription() async throws {
         try await withCluster(of: 3) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions(copies: 3, nearFor: .hours(1)))
+            let cluster = try await ReplicaCluster(peers, options: .reloadable().with(copies: 3, nearFor: .hours(1)))
             try await cluster.warmUp()
             try await ClusterClock.sleep(for: .seconds(12))
             try cluster.setLink(isBlocked: true)
@@ -124,7 +124,9 @@ import Testing
         let rows = Rows()
         try await withCluster(of: 2) { peers in
             let cluster = try await ReplicaCluster(peers) { peer in
-                peer.cache("rows", key: Int.self, value: String.self, options: .init(ttl: .seconds(6), refreshAt: 0.5)) { rows.query($0) }
+                peer.cache("rows", key: Int.self, value: String.self, options: .reloadable(ttl: .seconds(6)).with(refreshAt: 0.5)) {
+                    rows.query($0)
+                }
             }
             rows.set(cluster.key, "row")
             try await cluster.owner.remove(cluster.key)
@@ -147,7 +149,7 @@ import Testing
                 $0.eviction = .lru
             }
         ) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try await cluster.warmUp()
             // The writes replace the stores' contents about every five seconds.
             for filler in 10_000..<10_240 {
@@ -162,7 +164,7 @@ import Testing
 
     @Test func replicaDropsACopyThatTheOwnerHasEvicted() async throws {
         try await withCluster(of: 2) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             try await cluster.warmUp()
             let untyped = cluster.owner.untyped
             let key = untyped.descriptor.key(cluster.key.keyBytes)
@@ -178,7 +180,7 @@ import Testing
 
     @Test func readsMakeAKeyACandidateForAudits() async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(audit: .every(.seconds(1), grace: .milliseconds(100)))
+            let options = CacheOptions.reloadable().with(audit: .every(.seconds(1), grace: .milliseconds(100)))
             let cluster = try await ReplicaCluster(peers) { peer in
                 peer.cache("rows", key: Int.self, value: String.self, options: options) { _ in "new" }
             }
@@ -192,9 +194,9 @@ import Testing
     /// A copy can be older than a change that is still running, and a derived value would keep it after that change.
     @Test func loaderReadsItsInputsAtTheOwner() async throws {
         try await withCluster(of: 2) { peers in
-            let cluster = try await ReplicaCluster(peers, options: CacheOptions())
+            let cluster = try await ReplicaCluster(peers, options: .reloadable())
             let pages = zip(peers, cluster.caches).map { peer, rows in
-                peer.cache("pages", key: Int.self, value: String.self, options: CacheOptions(dependsOn: [rows])) { _ in
+                peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [rows])) { _ in
                     try await rows.get(cluster.key)
                 }
             }

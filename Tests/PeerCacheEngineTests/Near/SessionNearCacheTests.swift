@@ -184,16 +184,4 @@ import Testing
             #expect(peers[1].engine.caches["sessions"]?.descriptor.usesReadLeases == true)
         }
     }
-
-    @Test func typedCacheOfTheSameNameFindsNoEntryOfTheStore() async throws {
-        try await withCluster(of: 1) { peers in
-            let stores = try await stores(peers)
-            let id = try await stores[0].create("data")
-            try await view(id, on: stores)
-            try #require(peers[0].snapshot().nearEntries == 1)
-            _ = peers[0].cache("sessions", key: String.self, value: String.self, options: .sessions(ttl: .hours(1)))
-            try await view(id, on: stores)
-            #expect(peers[0].snapshot().nearEntries == 0)
-        }
-    }
 }

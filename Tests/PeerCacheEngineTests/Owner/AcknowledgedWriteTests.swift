@@ -64,7 +64,7 @@ import Testing
     private func withFixture(requestTimeout: Duration = .seconds(20), _ body: @Sendable (Fixture) async throws -> Void) async throws {
         try await withTestCluster(5, configure: { $0.requestTimeout = requestTimeout }) { cluster in
             let peers = cluster.peers
-            let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
+            let options = CacheOptions.cacheOnly().with(nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             try await cluster.settle()
             let wanted = peers.prefix(3).map(\.cluster.me)

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
         var values: [UInt8] = []
         var singleReads = 0
         try await withCluster(of: 1) { peers in
-            let options = CacheOptions(copies: 1, nearFor: .zero)
+            let options = CacheOptions.reloadable().with(copies: 1, nearFor: .zero)
             let cache = peers[0].cache("many", key: Int.self, value: [UInt8].self, options: options)
             try await ScriptedPeer.join(
                 peers[0],
@@ -53,15 +53,19 @@ import PeerCacheTestTraits
     /// A key that the batch response reports as missing must not be requested again individually.
     @Test func missingKeysAreRequestedOnce() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("none", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero)) }
+            let caches = peers.map {
+                $0.cache("none", key: Int.self, value: [UInt8].self, options: .reloadable().with(copies: 1, nearFor: .zero))
+            }
             try await caches[0].set(1, [1])
             try await caches[0].remove(2)
             let before = peers[0].snapshot().peerRequests
             #expect(try await caches[0].getMany(0..<200) == [1: [1]])
             #expect(peers[0].snapshot().peerRequests < before + 20)  // The margin allows for background requests.
             // A caller that has a loader uses it, even if the owner has none.
-            let other = peers[0].cache("loaded here", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero)) { [UInt8($0)] }
-            _ = peers[1].cache("loaded here", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero))
+            let other = peers[0].cache("loaded here", key: Int.self, value: [UInt8].self, options: .reloadable().with(nearFor: .zero)) {
+                [UInt8($0)]
+            }
+            _ = peers[1].cache("loaded here", key: Int.self, value: [UInt8].self, options: .reloadable().with(nearFor: .zero))
             #expect(try await other.getMany(0..<50).count == 50)
         }
     }
@@ -107,7 +111,13 @@ import PeerCacheTestTraits
         let calls = Lock<[Int]>([])
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
-                peer.cache("many", key: Int.self, value: Int.self, codec: .json, options: .init(nearFor: .zero, loadsOn: loadsOn)) { key in
+                peer.cache(
+                    "many",
+                    key: Int.self,
+                    value: Int.self,
+                    codec: .json,
+                    options: .reloadable().with(nearFor: .zero, loadsOn: loadsOn)
+                ) { key in
                     calls.withLock { $0.append(key) }
                     if key % 10 == 3 {
                         throw Broken()
@@ -139,7 +149,14 @@ import PeerCacheTestTraits
         }
         try await withCluster(of: 3) { peers in
             let caches = peers.map {
-                $0.cache("many", key: Int.self, value: Int.self, codec: .json, options: .init(loadTimeout: .seconds(60)), loader: loader)
+                $0.cache(
+                    "many",
+                    key: Int.self,
+                    value: Int.self,
+                    codec: .json,
+                    options: .reloadable().with(loadTimeout: .seconds(60)),
+                    loader: loader
+                )
             }
             let found = try await caches[0].getMany(keys)
             #expect(found.count == keys.count)

@@ -7,21 +7,23 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
+@testable import PeerCacheTestSupport
+
 /// Tests that sessions survive the loss of their owner, even while another cache keeps every peer's store full.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct FullStoreTests {
     private static let page = [UInt8](repeating: 1, count: 8_000)
     private static let sessionIDs = Array(0..<200)
 
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
-        peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
+        peer.cache("sessions", key: Int.self, value: Int.self, options: .cacheOnly().with(copies: 2, nearFor: .zero))
     }
 
     private static func products(_ peer: CachePeer) -> Cache<Int, [UInt8]> {
-        peer.cache("products", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero)) { _ in page }
+        peer.cache("products", key: Int.self, value: [UInt8].self, options: .reloadable().with(nearFor: .zero)) { _ in page }
     }
 
     private static func uploads(_ peer: CachePeer) -> Cache<Int, [UInt8]> {
-        peer.cache("uploads", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero))
+        peer.cache("uploads", key: Int.self, value: [UInt8].self, options: .bestEffort().with(nearFor: .zero))
     }
 
     /// Calls `round` until the contents of every store have been replaced at least twice, and then kills a peer.

@@ -51,7 +51,7 @@ import PeerCacheTestTraits
 
     /// Runs `body` in a cluster of two peers. `body` receives the first peer, the second peer's cache, and a key that the first peer owns.
     private func withOwner(ackedBy acks: Int, _ body: (CachePeer, Cache<Int, String>, Int) async throws -> Void) async throws {
-        let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
+        let options = CacheOptions.threeCopies(ackedBy: acks).with(nearFor: .zero)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             let key = try #require(
@@ -121,7 +121,7 @@ import PeerCacheTestTraits
                 }
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreFirst) { _, _ in
-                let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+                let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1, nearFor: .zero))
                 if isBatch {
                     try? await cache.setMany([1: "v", 2: "v"])
                 } else {
@@ -173,7 +173,7 @@ import PeerCacheTestTraits
                 return false
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: recordStamp) { _, _ in
-                let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+                let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1, nearFor: .zero))
                 try await cache.set(1, "v")
                 try await cache.remove(1)
             }

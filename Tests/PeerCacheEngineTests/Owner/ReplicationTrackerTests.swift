@@ -15,7 +15,7 @@ import PeerCacheTestTraits
     /// acknowledgement. The write must not count as fully replicated until the second replica has responded.
     @Test(.realTime) func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
-            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .cacheOnly().with(nearFor: .zero))
             let stamp = Lock(Stamp.zero)
             let progressWhenPolled = Lock<ClockReading?>(nil)
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
@@ -51,7 +51,7 @@ import PeerCacheTestTraits
     /// reason, the journal must track a batch write even if the caller is the owner itself.
     @Test func localBatchIsTrackedByTheJournal() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
-            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }) { _, _ in
                 try await eventually("both peers are in the placement") { peer.cluster.table.routing.replicas(0, copies: 2).count == 2 }
                 let hash = { (key: Int) in cache.untyped.descriptor.hash(key.keyBytes) }

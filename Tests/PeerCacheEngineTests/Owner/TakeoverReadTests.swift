@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             key: Int.self,
             value: String.self,
             codec: .utf8,
-            options: .init(copies: 1, nearFor: .seconds(600), throwsIfUnreachable: true)
+            options: .cacheOnly().with(copies: 1, nearFor: .seconds(600))
         )
     }
 

@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 
 /// Tests that `update` and `touch` are atomic at the key's owner, and that no update is applied twice.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct UpdateTests {
-    private func counters(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) -> [Cache<Int, Int>] {
+    private func counters(_ peers: [CachePeer], _ options: CacheOptions = .reloadable().with(nearFor: .zero)) -> [Cache<Int, Int>] {
         peers.map { $0.cache("counters", key: Int.self, value: Int.self, options: options) }
     }
 
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
     @Test(arguments: [1, 2]) func concurrentIncrementsFromAllPeersAddUp(ackedBy: Int) async throws {
         // On a busy machine, acquiring the update lock can take a long time.
         try await withCluster(of: 3, configure: { $0.requestTimeout = .seconds(60) }) { peers in
-            let caches = counters(peers, .init(copies: 3, ackedBy: ackedBy, nearFor: .zero))
+            let caches = counters(peers, .threeCopies(ackedBy: ackedBy).with(nearFor: .zero))
             let placement = peers[0].snapshot().placementDigest
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for task in 0..<12 {
@@ -100,7 +100,7 @@ import PeerCacheTestTraits
     /// The stored expiry time stays the same after 1,000 local and remote increments.
     @Test func updatePreservesExpiry() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
+            let caches = counters(peers, .reloadable(ttl: .seconds(1_000)).with(nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].untyped)
             let hashed = caches[0].untyped.descriptor.key(key.keyBytes)
             func end() -> Tick? {
@@ -124,7 +124,7 @@ import PeerCacheTestTraits
 
     @Test func touchSetsNewExpiry() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
+            let caches = counters(peers, .reloadable(ttl: .seconds(1_000)).with(nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].untyped)
             let hashed = caches[0].untyped.descriptor.key(key.keyBytes)
             func storedInfo() -> EntryInfo? {
@@ -213,7 +213,7 @@ import PeerCacheTestTraits
             ) {
                 owner,
                 connection in
-                try await body(counters([peer], .init(copies: 1, nearFor: .zero))[0], owner, connection)
+                try await body(counters([peer], .reloadable().with(copies: 1, nearFor: .zero))[0], owner, connection)
             }
         }
     }
@@ -249,10 +249,10 @@ import PeerCacheTestTraits
 
     @Test func strictAndVersionedCachesRejectUnsupportedUpdates() async throws {
         try await withCluster(of: 1, configure: { $0.minimumPeers = 1 }) { peers in
-            let strict = counters(peers, .init(copies: 3, readFrom: 2, ackedBy: 2))[0]
+            let strict = counters(peers, .strict)[0]
             try await expectError(.invalidConfiguration) { try await strict.update(1) { $0 = 1 } }
             let codec = ValueCodec<Int>.json.versioned { UInt64($0) }
-            let versioned = peers[0].cache("v", key: Int.self, value: Int.self, codec: codec)
+            let versioned = peers[0].cache("v", key: Int.self, value: Int.self, codec: codec, options: .reloadable())
             try await versioned.update(1) { $0 = 5 }
             try await versioned.update(1) { $0 = 4 }
             #expect(try await versioned.get(1) == 5)
@@ -262,7 +262,7 @@ import PeerCacheTestTraits
 
     @Test func updateEnforcesKeyAndValueLimits() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("c", key: String.self, value: [UInt8].self)
+            let cache = peers[0].cache("c", key: String.self, value: [UInt8].self, options: .reloadable())
             try await expectError(.keyTooLong) { try await cache.update(String(repeating: "k", count: 1_025)) { $0 = [] } }
             try await expectError(.valueTooLarge) { try await cache.update("k") { $0 = [UInt8](repeating: 0, count: 8 << 20) } }
             #expect(try await cache.get("k") == nil)

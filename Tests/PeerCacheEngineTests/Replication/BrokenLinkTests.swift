@@ -23,7 +23,7 @@ import Testing
 
     @Test func writesUseATunnelUntilTheLinkRecovers() async throws {
         try await withTestCluster(3) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .reloadable()) }
             try await cluster.settle()
             try await breakLink(in: cluster)
             for key in 0..<30 {

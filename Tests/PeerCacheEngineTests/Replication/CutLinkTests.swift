@@ -18,7 +18,7 @@ import PeerCacheTestTraits
         _ body: ([Cache<Int, String>], Int, _ publishPlacement: () -> Void) async throws -> Void
     ) async throws {
         try await withCluster(of: 2) { peers in
-            let options = CacheOptions(copies: 3, nearFor: .zero)
+            let options = CacheOptions.reloadable().with(copies: 3, nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
             let members = (peers.map(\.cluster.me) + [nonexistentPeer]).map { PlacementMember(id: $0) }
             let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)

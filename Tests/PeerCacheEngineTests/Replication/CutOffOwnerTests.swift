@@ -13,7 +13,7 @@ import PeerCacheTestTraits
 /// that no replica receives.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CutOffOwnerTests {
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+        peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
     }
 
     /// Connections to the isolated owner are refused, so the majority quickly declares that the owner has crashed. At that point, the
@@ -127,7 +127,7 @@ import PeerCacheTestTraits
     @Test func olderValuesAreRemovedIfOnlyAReplicaInTheMinorityConfirmed() async throws {
         @Sendable func caches(_ peer: CachePeer) -> [Cache<Int, String>] {
             [1, 2].map {
-                peer.cache("acked\($0)", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: $0, nearFor: .zero))
+                peer.cache("acked\($0)", key: Int.self, value: String.self, options: .threeCopies(ackedBy: $0).with(nearFor: .zero))
             }
         }
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = caches($0) }) { cluster in

@@ -45,7 +45,7 @@ import PeerCacheTestTraits
             let first = duplicates.first
             let second = duplicates.second
             let peers = [third, first, second]
-            let options = CacheOptions(nearFor: .zero)
+            let options = CacheOptions.reloadable().with(nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             // Operations during the ID change may fail, but must not return a wrong value.
             let traffic = Task {

@@ -12,11 +12,11 @@ import Testing
     private static let product = String(repeating: "p", count: 2_000)
 
     private func products(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("products", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero))
+        peer.cache("products", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
     }
 
     private func carts(_ peer: CachePeer, isStrict: Bool) -> Cache<Int, String> {
-        let options = isStrict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(copies: 3)
+        let options = isStrict ? CacheOptions.strict : CacheOptions.reloadable().with(copies: 3)
         return peer.cache("carts", key: Int.self, value: String.self, options: options)
     }
 

@@ -51,7 +51,7 @@ import Testing
 
     @Test(arguments: [false, true]) func singletonLeaseIsNotALoss(hasSession: Bool) async throws {
         try await DeployedPeer.run(host: "10.0.0.1") { last in
-            let leases = last.peer.cache("peercache.singletons", key: String.self, value: String.self)
+            let leases = last.peer.cache("peercache.singletons", key: String.self, value: String.self, options: .reloadable())
             try await leases.set("job", "released")
             if hasSession {
                 try await last.sessions.set(1, "user")

@@ -26,7 +26,7 @@ import PeerCacheTestTraits
     }
 
     private func cache(_ peer: CachePeer, _ loads: Loads, copies: Int = 2, name: String = "c") -> Cache<Int, String> {
-        peer.cache(name, key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero)) { loads.load($0) }
+        peer.cache(name, key: Int.self, value: String.self, options: .reloadable().with(copies: copies, nearFor: .zero)) { loads.load($0) }
     }
 
     /// Adds a peer to the cluster, runs `body`, and then stops the peer gracefully.
@@ -65,18 +65,19 @@ import PeerCacheTestTraits
             peers.map { $0.snapshot().caches["strict"]?.entries ?? 0 }
         }
         func add(to peer: CachePeer) -> Cache<Int, String> {
-            defer { _ = peer.cache("fast", key: Int.self, value: String.self, options: .init(copies: 1)) { _ in nil } }
+            defer { _ = peer.cache("fast", key: Int.self, value: String.self, options: .reloadable().with(copies: 1)) { _ in nil } }
             return peer.cache(
                 "strict",
                 key: Int.self,
                 value: String.self,
-                options: .init(copies: 3, readFrom: 2, ackedBy: 2)
+                options: .strict
             ) { _ in nil }
         }
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
             let caches = peers.map(add)
             for peer in peers {
-                let bad = peer.cache("bad", key: Int.self, value: String.self, options: .init(memoryMax: .bytes(1))) { _ in nil }
+                let bad = peer.cache("bad", key: Int.self, value: String.self, options: .reloadable().with(memoryMax: .bytes(1))) { _ in nil
+                }
                 try await expectError(.invalidConfiguration) { _ = try await bad.get(1) }
                 #expect(peer.snapshot().caches["bad"] == nil)
             }
@@ -221,7 +222,7 @@ import PeerCacheTestTraits
     }
 
     private func cacheWithoutLoader(_ peer: CachePeer, copies: Int) -> Cache<Int, String> {
-        peer.cache("silent", key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero))
+        peer.cache("silent", key: Int.self, value: String.self, options: .reloadable().with(copies: copies, nearFor: .zero))
     }
 
     /// A peer that has released a slot does not know which of the slot's keys were removed. The peer must therefore answer "unknown"
@@ -231,7 +232,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 2, configure: { $0.minimumPeers = 2 }) { peers in
             let caches = peers.map { cache($0, loads, copies: 1) }
             if isVoting {
-                let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+                let options = CacheOptions.strict
                 for peer in peers {
                     _ = peer.cache("strict", key: Int.self, value: String.self, options: options)
                 }

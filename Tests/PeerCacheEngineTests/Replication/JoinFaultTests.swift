@@ -16,12 +16,12 @@ import PeerCacheTestTraits
     private static let sessionKeys = Array(0..<200)
 
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
-        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        let options = CacheOptions.cacheOnly().with(nearFor: .zero)
         return peer.cache("sessions", key: Int.self, value: Int.self, options: options)
     }
 
     private static func expiring(_ peer: CachePeer) -> Cache<Int, Int> {
-        peer.cache("expiring", key: Int.self, value: Int.self, options: .init(ttl: .seconds(60), copies: 3, nearFor: .zero))
+        peer.cache("expiring", key: Int.self, value: Int.self, options: .reloadable(ttl: .seconds(60)).with(copies: 3, nearFor: .zero))
     }
 
     private static func entries(_ keys: some Sequence<Int>, _ value: Int) -> [Int: Int] {
@@ -71,7 +71,7 @@ import PeerCacheTestTraits
             _ = (Self.sessions(peer), Self.expiring(peer))
             // Also register a strict cache. Strict caches have their own transfers, but they share the eviction watermarks with the other
             // caches.
-            _ = peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
+            _ = peer.cache("strict", key: Int.self, value: Int.self, options: .strict)
         }
         try await withTestCluster(
             3,
@@ -102,13 +102,16 @@ import PeerCacheTestTraits
             $0.transferRate = .bytes(65_536)
             $0.failureDetection = .standard
         } prepare: {
-            _ = (Self.sessions($0), Self.expiring($0), $0.cache("ballast", key: Int.self, value: [UInt8].self, options: .init(copies: 3)))
+            _ = (
+                Self.sessions($0), Self.expiring($0),
+                $0.cache("ballast", key: Int.self, value: [UInt8].self, options: .reloadable().with(copies: 3))
+            )
         } _: { cluster in
             let first = cluster.peers[0]
             let keys = collidingKeys(at: first)
             try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
             // These values make the transfer last for several seconds.
-            let ballast = first.cache("ballast", key: Int.self, value: [UInt8].self, options: .init(copies: 3))
+            let ballast = first.cache("ballast", key: Int.self, value: [UInt8].self, options: .reloadable().with(copies: 3))
             for key in 0..<256 {
                 try await ballast.set(key, Array(repeating: 0, count: 1_024))
             }
@@ -268,7 +271,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [true, false]) func invalidationsOfStartingPeerReachCluster(discoveryFails: Bool) async throws {
         func rows(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+            peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in "new" }
         }
         try await withCluster(of: 2) { peers in
             let established = peers.map(rows)[0]
@@ -348,7 +351,7 @@ import PeerCacheTestTraits
     @Test(arguments: Invalidation.allCases, Side.allCases)
     func invalidationFromSlowerClockSurvivesMerge(invalidation: Invalidation, slowSide: Side) async throws {
         func rows(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+            peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in "new" }
         }
         try await withSeparatePeers(slowSide: slowSide, prepare: { _ = rows($0) }) { slow, fast, merge in
             for key in Self.rowKeys {
@@ -383,7 +386,7 @@ import PeerCacheTestTraits
     /// The younger side cannot tell from such a caller's start time that it belongs to an older group.
     @Test func callerThatStartedDuringPartitionReadsNoInvalidatedValueWhileMerging() async throws {
         @Sendable func rows(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+            peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in "new" }
         }
         let runtime = try #require(CurrentRuntime.simulated as? TestRuntime)
         try await withTestCluster(3, prepare: { _ = rows($0) }) { cluster in
@@ -567,7 +570,13 @@ import PeerCacheTestTraits
     /// The cache has no loader, so the caller does not repeat its invalidations.
     @Test(arguments: Side.allCases) func invalidationInVersionedCacheWinsAgainstLaterValue(slowSide: Side) async throws {
         func versioned(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
+            peer.cache(
+                "versioned",
+                key: Int.self,
+                value: String.self,
+                codec: .utf8.versioned { _ in 1 },
+                options: .reloadable().with(nearFor: .zero)
+            )
         }
         try await withSeparatePeers(slowSide: slowSide, prepare: { _ = versioned($0) }) { slow, fast, merge in
             for key in Self.rowKeys {
@@ -582,7 +591,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: Side.allCases) func overflowOfInvalidationLogClearsCacheOnlyOnYoungerSide(slowSide: Side) async throws {
         func rows(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+            peer.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in "new" }
         }
         try await withSeparatePeers(slowSide: slowSide, prepare: { _ = rows($0) }) { slow, fast, merge in
             try await rows(fast).set(1, "old")
@@ -603,7 +612,7 @@ import PeerCacheTestTraits
 
     @Test func deployRepeatsNoInvalidation() async throws {
         @Sendable func rows(_ peer: CachePeer) -> Cache<Int, Int> {
-            peer.cache("rows", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) { _ in 0 }
+            peer.cache("rows", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero)) { _ in 0 }
         }
         try await withTestCluster(3, prepare: { _ = rows($0) }) { cluster in
             let caller = cluster.peers[0]

@@ -39,7 +39,7 @@ import PeerCacheTestTraits
 
     @Test func writesWaitForTheSuccessor() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(20) }) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .reloadable()) }
             let outcome = Outcome()
             try await cluster.settle()
             try await withThrowingTaskGroup(of: Void.self) { group in

@@ -8,7 +8,7 @@ import Testing
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct LargeReplicationTests {
     private static func carts(_ peer: CachePeer) -> Cache<Int, [UInt8]> {
-        peer.cache("carts", key: Int.self, value: [UInt8].self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
+        peer.cache("carts", key: Int.self, value: [UInt8].self, options: .cacheOnly().with(nearFor: .zero))
     }
 
     /// Otherwise two writes could leave both replicas stale, and the slot would start empty after a crash of its owner.

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
                 $0.requestTimeout = .seconds(1)
             }
         ) { peer in
-            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
+            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 let isPaused = Lock(true)

@@ -12,7 +12,7 @@ import Testing
     private static let entries = Dictionary(uniqueKeysWithValues: (0..<200).map { ($0, $0) })
 
     private static func values(_ peer: CachePeer) -> Cache<Int, Int> {
-        peer.cache("values", key: Int.self, value: Int.self, options: .init(copies: 2, nearFor: .zero))
+        peer.cache("values", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero))
     }
 
     /// Runs `body` with an established cluster, and then checks that no value was lost.
@@ -96,7 +96,7 @@ import Testing
 
     @Test func joinerWhoseShareExceedsItsMemoryBecomesAnOwner() async throws {
         @Sendable func pages(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("pages", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+            peer.cache("pages", key: Int.self, value: String.self, options: .reloadable().with(copies: 1, nearFor: .zero))
         }
         let megabytes = Lock(32)
         let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in

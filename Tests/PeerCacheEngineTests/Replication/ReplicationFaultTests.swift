@@ -16,12 +16,12 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(3))) struct ReplicationFaultTests {
     /// A cache with the options of a session store. The values are counters.
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
-        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        let options = CacheOptions.cacheOnly().with(nearFor: .zero)
         return peer.cache("sessions", key: Int.self, value: Int.self, options: options)
     }
 
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("rows", key: Int.self, value: String.self)
+        peer.cache("rows", key: Int.self, value: String.self, options: .reloadable())
     }
 
     private func keys(_ count: Int, ownedBy peer: CachePeer) -> [Int] {
@@ -195,7 +195,13 @@ import PeerCacheTestTraits
     /// the peer joins later.
     @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
         func versioned(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
+            peer.cache(
+                "versioned",
+                key: Int.self,
+                value: String.self,
+                codec: .utf8.versioned { _ in 1 },
+                options: .reloadable().with(nearFor: .zero)
+            )
         }
         try await withCluster(of: 2) { peers in
             let caches = peers.map(versioned)
@@ -225,7 +231,13 @@ import PeerCacheTestTraits
     /// The cache has no loader, and each value is its own source version.
     @Test func higherSourceVersionWinsWhenGroupsMerge() async throws {
         func versioned(_ peer: CachePeer) -> Cache<Int, UInt64> {
-            peer.cache("versioned", key: Int.self, value: UInt64.self, codec: .json.versioned { $0 }, options: .init(nearFor: .zero))
+            peer.cache(
+                "versioned",
+                key: Int.self,
+                value: UInt64.self,
+                codec: .json.versioned { $0 },
+                options: .reloadable().with(nearFor: .zero)
+            )
         }
         try await withCluster(of: 2) { peers in
             let caches = peers.map(versioned)
@@ -254,7 +266,9 @@ import PeerCacheTestTraits
     @Test func partitionedPeerIsNotAuthoritative() async throws {
         let version = Lock(1)
         @Sendable func loading(_ peer: CachePeer) -> Cache<Int, Int> {
-            peer.cache("loading", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) { _ in version.withLock(\.self) }
+            peer.cache("loading", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero)) { _ in
+                version.withLock(\.self)
+            }
         }
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = (Self.sessions($0), loading($0)) })
         {
@@ -330,7 +344,7 @@ import PeerCacheTestTraits
 
     @Test func largeReadThatWaitsThroughAHandoffIsNotAMiss() async throws {
         func large(_ peer: CachePeer) -> Cache<Int, String> {
-            peer.cache("large", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero, throwsIfUnreachable: true))
+            peer.cache("large", key: Int.self, value: String.self, options: .cacheOnly().with(copies: 1, nearFor: .zero))
         }
         try await withRunningPeer(testConfiguration()) { owner in
             let keys = 0..<24
@@ -405,7 +419,7 @@ import PeerCacheTestTraits
 
     @Test func formerOwnerDoesNotReportMiss() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1)) }
             try await waitUntilSettled(peers)
             let ownersRouting = peers[0].cluster.table.routing
             let other = caches[1].untyped

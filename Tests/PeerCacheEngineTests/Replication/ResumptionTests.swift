@@ -23,7 +23,7 @@ import Testing
     }
 
     private func makeCaches(in cluster: TestCluster) async throws -> [Cache<Int, String>] {
-        var options = CacheOptions(copies: 3)
+        var options = CacheOptions.reloadable().with(copies: 3)
         options.absentFor = .seconds(3_600)
         let rows = rows
         let caches = cluster.peers.map { peer in
@@ -104,7 +104,8 @@ import Testing
     @Test(arguments: [1, 2], [1, 20_000]) func dropTellsLoadedValuesFromWrittenOnes(copies: Int, valueBytes: Int) async throws {
         try await withPeers(2) { cluster in
             let peers = cluster.peers
-            let caches = peers.map { $0.cache("notes", key: Int.self, value: String.self, options: CacheOptions(copies: copies)) }
+            let options = CacheOptions.cacheOnly().with(copies: copies)
+            let caches = peers.map { $0.cache("notes", key: Int.self, value: String.self, options: options) { _ in nil } }
             try await cluster.settle()
             let value = String(repeating: "x", count: valueBytes)
             for key in keys {
@@ -127,7 +128,7 @@ import Testing
     @Test func loadThatOverlapsADropIsNotStored() async throws {
         try await withPeers(1) { cluster in
             let peer = cluster.peers[0]
-            let cache = peer.cache("rows", key: Int.self, value: String.self)
+            let cache = peer.cache("rows", key: Int.self, value: String.self, options: .reloadable())
             try await cluster.settle()
             let loaded = try await cache.getOrLoad(1) { () -> String? in
                 peer.engine.replicator.reloadableValues.evict()

@@ -19,7 +19,7 @@ import Testing
     }
 
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
-        peer.cache("rows", key: Int.self, value: String.self, codec: .utf8, options: .init(nearFor: .zero))
+        peer.cache("rows", key: Int.self, value: String.self, codec: .utf8, options: .reloadable().with(nearFor: .zero))
     }
 
     private static func register(_ peer: CachePeer) {
@@ -130,7 +130,7 @@ import Testing
     @Test func ownerWithALowerAckedByLeavesNothingToMerge() async throws {
         try await withTestCluster(3) { cluster in
             let peers = cluster.peers
-            let options = CacheOptions(copies: 3, nearFor: .zero)
+            let options = CacheOptions.reloadable().with(copies: 3, nearFor: .zero)
             let beforeDeploy = peers[0].cache("carts", key: Int.self, value: String.self, codec: .utf8, options: options)
             peers[1...].forEach(Self.register)
             try await cluster.settle()

@@ -84,7 +84,7 @@ struct Attack: Sendable {
         self.peer = peer
         cache = peer.cache("rows", key: Int.self, value: String.self) { "row \($0)" }
         // This cache has no loader, and no other peer accepts its replicated writes.
-        _ = peer.cache("plain", key: Int.self, value: [UInt8].self, options: .init(copies: 2))
+        _ = peer.cache("plain", key: Int.self, value: [UInt8].self, options: .reloadable())
         let address = try #require(peer.address.flatMap { PeerAddress($0) })
         port = Int(address.port)
         settings = SettingsFingerprint(hashKey: try HashKey(nil, security: .insecure, cluster: HostileFrameTests.cluster).fingerprint)

@@ -47,7 +47,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: Seeds.chosen(1...1)) func unauthenticatedClientsAreRejected(seed: UInt64) async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) }
+            let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) }
             for key in 0..<50 {
                 try await caches[0].set(key, "row \(key)")
             }

@@ -12,7 +12,7 @@ import PeerCacheTestTraits
 
 /// Tests observers, which read and write through the cluster without being members.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ObserverTests {
-    private static let options = CacheOptions(nearFor: .zero)
+    private static let options = CacheOptions.reloadable().with(nearFor: .zero)
 
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: Self.options)

@@ -35,7 +35,7 @@ import PeerCacheTestTraits
     private func withRemoteCaller(_ body: (GatedLoader, Cache<String, String>, PeerConnection) async throws -> Void) async throws {
         let loader = GatedLoader()
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("c", key: String.self, value: String.self, options: .init(loadTimeout: .seconds(300))) {
+            let cache = peers[0].cache("c", key: String.self, value: String.self, options: .reloadable().with(loadTimeout: .seconds(300))) {
                 try await loader.load($0)
             }
             try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in try await body(loader, cache, connection) }
@@ -125,7 +125,7 @@ import PeerCacheTestTraits
     @Test func requestThatResumesAfterDisconnectIsNotTracked() async throws {
         try await withCluster(of: 1) { peers in
             let peer = peers[0]
-            let cache = peer.cache("c", key: String.self, value: String.self)
+            let cache = peer.cache("c", key: String.self, value: String.self, options: .reloadable())
             try await ScriptedPeer.join(peer, weight: 0) { scripted, connection in
                 let inbound = try #require(peer.cluster.directory.connection(to: scripted.id))
                 let reply = Reply(id: 1, connection: inbound)

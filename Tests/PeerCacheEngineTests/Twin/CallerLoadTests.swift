@@ -18,7 +18,7 @@ import Testing
 
     private func withService(
         loader: TwinService.Loader = .single,
-        options: CacheOptions = CacheOptions(),
+        options: CacheOptions = .reloadable(),
         requestsMax: Int = 8_192,
         _ body: (TestCluster, TwinService) async throws -> Void
     ) async throws {
@@ -179,7 +179,9 @@ import Testing
     }
 
     @Test(arguments: [nil, Duration.zero]) func brokenOwnerDoesNotKeepOthersOnAnExpiredValue(softTimeout: Duration?) async throws {
-        try await withService(options: .init(ttl: .seconds(2), staleFor: .seconds(600), softTimeout: softTimeout)) { _, service in
+        try await withService(options: .reloadable(ttl: .seconds(2)).with(staleFor: .seconds(600), softTimeout: softTimeout)) {
+            _,
+            service in
             let key = service.keys(ownedBy: 0, count: 1)[0]
             _ = try await service.caches[0].get(key)
             service.database.write(key)
@@ -195,7 +197,7 @@ import Testing
 
     /// Each read comes after the key's backoff has ended, so only the owner's record of failures can hand the load to the reader.
     @Test func brokenOwnerDoesNotKeepARareReaderOnAnExpiredValue() async throws {
-        try await withService(options: .init(ttl: .seconds(2), staleFor: .seconds(600), softTimeout: .zero)) { _, service in
+        try await withService(options: .reloadable(ttl: .seconds(2)).with(staleFor: .seconds(600), softTimeout: .zero)) { _, service in
             let key = service.keys(ownedBy: 0, count: 1)[0]
             _ = try await service.caches[0].get(key)
             service.database.write(key)
@@ -210,7 +212,7 @@ import Testing
     }
 
     @Test func loadsOnOwnerRunsTheOwnersLoader() async throws {
-        try await withService(options: .init(loadsOn: .owner)) { _, service in
+        try await withService(options: .reloadable().with(loadsOn: .owner)) { _, service in
             let keys = service.keys(ownedBy: 0, count: 3)
             let row = try await service.caches[1].get(keys[0])
             #expect(row?.loadedBy == 0)
@@ -233,7 +235,7 @@ import Testing
 
             _ = try await service.caches[2].get(keys[0])
             _ = try await service.caches[2].getMany(keys[1...2])
-            let port = ByteCache(peers[1], "rows", options: CacheOptions())
+            let port = ByteCache(peers[1], "rows")
             _ = try await port.get(keys[3].keyBytes, freshness: .allWrites)
             #expect(database.takeQueries().count == keys.count)
 
@@ -247,7 +249,7 @@ import Testing
         try await withTestCluster(2) { cluster in
             let database = TwinDatabase(latencies: [Self.fast.latency])
             let service = TwinService([cluster.peers[0]], database: database)
-            let reader = cluster.peers[1].cache("rows", key: Int.self, value: TwinDatabase.Row.self)
+            let reader = cluster.peers[1].cache("rows", key: Int.self, value: TwinDatabase.Row.self, options: .reloadable())
             try await cluster.settle()
             let keys = service.keys(ownedBy: 0, count: 3)
             #expect(try await reader.get(keys[0])?.loadedBy == 0)
@@ -256,7 +258,7 @@ import Testing
     }
 
     @Test func getManyAtTheOwnerOutlastsTheTimeoutOfAStuckClosure() async throws {
-        try await withService(options: .init(loadsOn: .owner)) { _, service in
+        try await withService(options: .reloadable().with(loadsOn: .owner)) { _, service in
             try await service.warmUp()
             // The owner's second loads are too slow to earn their budget back.
             service.database.connections = [Self.slow, .init(latency: .seconds(60)), Self.slow]
@@ -270,7 +272,7 @@ import Testing
     }
 
     @Test func ownersLoadTheKeysOfAGetManyAtTheSameTime() async throws {
-        try await withService(options: .init(loadsOn: .owner)) { _, service in
+        try await withService(options: .reloadable().with(loadsOn: .owner)) { _, service in
             service.database.connections = [Self.slow, Self.slow, Self.slow]
             let keys = (0..<3).flatMap { service.keys(ownedBy: $0, count: 2) }
             let rows = try await service.caches[1].getMany(keys)
@@ -285,7 +287,8 @@ import Testing
             let value = String(repeating: "x", count: 20_000)
             let keys = 0..<200
             let caches = cluster.peers.map { peer in
-                peer.cache("full", key: Int.self, value: String.self, options: .init(nearFor: .zero, memoryMax: .megabytes(2))) { _ in
+                peer.cache("full", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero, memoryMax: .megabytes(2)))
+                { _ in
                     loadCount.withLock { $0 += 1 }
                     try await ClusterClock.sleep(for: Self.fast.latency)
                     return value

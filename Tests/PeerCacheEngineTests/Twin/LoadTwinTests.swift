@@ -6,6 +6,8 @@ import PeerCacheTransport
 import PeerCacheWireSamples
 import Testing
 
+@testable import PeerCacheTestSupport
+
 /// Makes the same reads with and without a cache, on instances that differ. The cache must never make a read worse.
 @Suite(.simulated, .timeLimit(.minutes(10))) struct LoadTwinTests {
     @Test(arguments: Seeds.sweep(1...36)) func cachedReadIsNeverWorseThanItsTwin(seed: UInt64) async throws {
@@ -42,7 +44,7 @@ import Testing
     }
 
     private static func makeOptions(isStrict: Bool, _ random: inout SplitMix64) -> CacheOptions {
-        var options = isStrict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(copies: random.pick([1, 2]))
+        var options = isStrict ? CacheOptions.strict : CacheOptions.reloadable().with(copies: random.pick([1, 2]))
         options.absentFor = random.pick([.zero, Twins.lifetime])
         if !isStrict, random.below(2) == 0 {
             options.nearFor = .zero

@@ -4,6 +4,7 @@ import PeerCacheTransport
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
 
 /// Instances of a service that read a ``TwinDatabase`` through a cache.
 struct TwinService: Sendable {
@@ -40,7 +41,7 @@ struct TwinService: Sendable {
         _ peers: [CachePeer],
         database: TwinDatabase,
         loader: Loader = .single,
-        options: CacheOptions = CacheOptions(),
+        options: CacheOptions = .reloadable(),
         canary: Canary = .none
     ) {
         self.database = database
@@ -68,9 +69,7 @@ struct TwinService: Sendable {
         caches = sources.enumerated().map { instance, source in
             guard loader == .derived else { return source }
             var (derived, codec) = release(of: instance)
-            derived.dependsOn = [source]
-            derived.readFrom = 1
-            derived.ackedBy = 1
+            derived = derived.applied(to: .reloadable()).with(copies: derived.copies, dependsOn: [source])
             return peers[instance].cache("derived", key: Int.self, value: Row.self, codec: codec, options: derived) {
                 try await source.get($0)
             }

@@ -29,7 +29,7 @@ final class Catalog: Sendable {
 
     /// Registers the cache of a release. Its values name the release that has loaded them.
     func products(on peer: CachePeer, release: Int, name: String = "products", options: CacheOptions? = nil) -> Release {
-        let options = options ?? CacheOptions(nearFor: .zero, version: release == 0 ? nil : .init("\(release)"))
+        let options = options ?? CacheOptions.reloadable().with(nearFor: .zero, version: release == 0 ? nil : .init("\(release)"))
         // The tier stores no tagged values.
         let tags = peer.tier == nil ? ["all"] : []
         let cache = peer.cache(name, key: Int.self, value: String.self, options: options) { _, _ in

@@ -23,7 +23,7 @@ import Testing
 
     @Test(arguments: [false, true]) func readsWithALoaderSucceedOnBothReleases(isStrict: Bool) async throws {
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
-            let options = isStrict ? CacheOptions.strict : CacheOptions(nearFor: .zero)
+            let options = isStrict ? CacheOptions.strict : CacheOptions.reloadable().with(nearFor: .zero)
             let olds = cluster.peers.prefix(2).map { peer in
                 peer.cache("products", key: Int.self, value: Product.self, options: options) { _ in Product(price: catalog.query()) }
             }
@@ -104,14 +104,13 @@ import Testing
         try await withTestCluster(1, configure: configure) { try await expectSessions(on: $0.peers[0]) }
     }
 
-    /// Nothing declares these values cache-only, but no caller could load them again.
     @Test(arguments: [false, true]) func writtenValuesInTheTierSurviveAMovedType(readsWithUpdate: Bool) async throws {
         let store = MemoryTierStore()
         try await withPeer(using: store) { peer in
-            try await peer.cache("carts", key: Int.self, value: Product.self).set(1, Product(price: 1))
+            try await peer.cache("carts", key: Int.self, value: Product.self, options: .cacheOnly()).set(1, Product(price: 1))
         }
         try await withPeer(using: store) { peer in
-            let carts = peer.cache("carts", key: Int.self, value: MovedProduct.self)
+            let carts = peer.cache("carts", key: Int.self, value: MovedProduct.self, options: .cacheOnly())
             if readsWithUpdate {
                 try await carts.update(1) { #expect($0 == MovedProduct(price: 1)) }
             }
@@ -122,11 +121,11 @@ import Testing
     @Test(arguments: [false, true]) func readerThatCanLoadIgnoresTheTiersOldCodec(usesClosure: Bool) async throws {
         let store = MemoryTierStore()
         try await withPeer(using: store) { peer in
-            try await peer.cache("names", key: Int.self, value: String.self, codec: .json).set(1, "name")
+            try await peer.cache("names", key: Int.self, value: String.self, codec: .json, options: .reloadable()).set(1, "name")
         }
         try await withPeer(using: store) { peer in
             if usesClosure {
-                let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8)
+                let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8, options: .reloadable())
                 let name = try await names.getOrLoad(1) { "name" }
                 #expect(name == "name")
             } else {
@@ -178,9 +177,9 @@ import Testing
             func finding() async -> Finding? {
                 await newPeer.clusterStatus().conditionFindings.first { $0.title.contains("different fields") }
             }
-            try await readOldStop(on: cluster.peers[0], options: CacheOptions())
-            try await readOldStop(on: cluster.peers[1], options: CacheOptions())
-            let invalidateAll = try await readNewStop(on: newPeer, options: CacheOptions(version: changesVersion ? 2 : nil))
+            try await readOldStop(on: cluster.peers[0], options: .reloadable())
+            try await readOldStop(on: cluster.peers[1], options: .reloadable())
+            let invalidateAll = try await readNewStop(on: newPeer, options: .reloadable().with(version: changesVersion ? 2 : nil))
             try await ClusterClock.sleep(for: .seconds(2))
             let isLogged = log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains("stops") }
             #expect(isLogged == !changesVersion)
@@ -201,8 +200,8 @@ import Testing
         let log = RecordedLog()
         try await withTestCluster(2, configure: { $0.logger = log.logger }) { cluster in
             for name in ["stops", "stations"] {
-                try await readOldStop(on: cluster.peers[0], name: name, options: CacheOptions(nearFor: .zero))
-                _ = try await readNewStop(on: cluster.peers[1], name: name, options: CacheOptions(nearFor: .zero))
+                try await readOldStop(on: cluster.peers[0], name: name, options: .reloadable().with(nearFor: .zero))
+                _ = try await readNewStop(on: cluster.peers[1], name: name, options: .reloadable().with(nearFor: .zero))
                 try await ClusterClock.sleep(for: .seconds(31))
                 #expect(log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains(name) })
             }

@@ -11,11 +11,11 @@ import PeerCacheTestTraits
     private static let keys = Array(0..<20)
 
     private func oldCache(_ cluster: TestCluster) -> Cache<Int, String> {
-        cluster.peers[0].cache("prices", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+        cluster.peers[0].cache("prices", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
     }
 
     private func newCache(_ cluster: TestCluster) -> Cache<Int, Int> {
-        cluster.peers[1].cache("prices-v2", key: Int.self, value: Int.self, options: .init(nearFor: .zero, replaces: "prices"))
+        cluster.peers[1].cache("prices-v2", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero, replaces: "prices"))
     }
 
     private func waitUntilLinked(_ cluster: TestCluster) async throws {
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
             let old = oldCache(cluster)
             // Register the new cache without declaring that it replaces the old cache. The test links the two caches later. This simulates
             // a race in which the new instance loads a row before the old instance learns that its cache has been replaced.
-            let new = cluster.peers[1].cache("prices-v2", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
+            let new = cluster.peers[1].cache("prices-v2", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero))
             try await cluster.settle()
             try await new.set(1, 1)
             await old.invalidate(1)
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
     }
 
     @Test func cacheCannotReplaceItself() async throws {
-        let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self, options: .init(replaces: "c"))
+        let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self, options: .reloadable().with(replaces: "c"))
         let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
         #expect(error?.message.contains("replaces") == true)
     }

@@ -24,7 +24,7 @@ import Testing
 
     private func newRelease(on peer: CachePeer, _ succession: Succession) -> Catalog.Release {
         guard succession == .newName else { return catalog.products(on: peer, release: 2) }
-        return catalog.products(on: peer, release: 2, name: "goods", options: CacheOptions(nearFor: .zero, replaces: "products"))
+        return catalog.products(on: peer, release: 2, name: "goods", options: .reloadable().with(nearFor: .zero, replaces: "products"))
     }
 
     @Test(arguments: Succession.allCases, [false, true])
@@ -122,6 +122,18 @@ import Testing
         }
     }
 
+    /// A cache of 0.7.0 without a preset is hosted as best-effort.
+    @Test func bestEffortCacheIsRetiredOnceAVersionHasReplacedIt() async throws {
+        try await withTestCluster(2) { cluster in
+            let successor = cluster.peers[1]
+            _ = cluster.peers[0].cache("products", key: Int.self, value: String.self, options: .bestEffort())
+            _ = catalog.products(on: successor, release: 2)
+            try await cluster.waitForCaches(2)
+            try await cluster.stop(cluster.peers[0])
+            try await eventually("the old cache is retired") { successor.engine.caches["products"] == nil }
+        }
+    }
+
     @Test func cacheOnlyValuesAreNeverRetired() async throws {
         try await withTestCluster(2) { cluster in
             let sessions = cluster.peers[0].cache("products", key: Int.self, value: String.self, options: .cacheOnly())
@@ -139,7 +151,7 @@ import Testing
         try await withTestCluster(2) { cluster in
             let releases = cluster.peers.enumerated().map { catalog.products(on: $1, release: $0 + 1) }
             let pages = zip(cluster.peers, releases).map { peer, release in
-                let options = CacheOptions(nearFor: .zero, dependsOn: [release.cache])
+                let options = CacheOptions.reloadable().with(nearFor: .zero, dependsOn: [release.cache])
                 return peer.cache("pages", key: Int.self, value: String.self, options: options) { try await release.cache.get($0) }
             }
             try await cluster.waitForCaches(3)
@@ -157,7 +169,7 @@ import Testing
         try await withTestCluster(1) { cluster in
             let peer = cluster.peers[0]
             let own = catalog.products(on: peer, release: 0)
-            var options = CacheOptions()
+            var options = CacheOptions.reloadable()
             options.memoryMax = .megabytes(1)
             var indices: Set<CacheIndex> = []
             for first in stride(from: UInt64(0), to: 5_000, by: 50) {
@@ -181,7 +193,7 @@ import Testing
         try await withTestCluster(1) { cluster in
             let peer = cluster.peers[0]
             let own = catalog.products(on: peer, release: 0)
-            let options = CacheOptions(replaces: "products")
+            let options = CacheOptions.reloadable().with(replaces: "products")
             var indices: Set<CacheIndex> = []
             for first in stride(from: 0, to: 200, by: 50) {
                 for release in first..<first + 50 {
@@ -205,7 +217,7 @@ import Testing
             var indices: Set<CacheIndex> = []
             for release in 1...5 {
                 let peer = try await cluster.join()
-                let options = CacheOptions(nearFor: .zero, replaces: release == 1 ? nil : "products-\(release - 1)")
+                let options = CacheOptions.reloadable().with(nearFor: .zero, replaces: release == 1 ? nil : "products-\(release - 1)")
                 let products = catalog.products(on: peer, release: release, name: "products-\(release)", options: options)
                 if let previous {
                     try await cluster.stop(previous)

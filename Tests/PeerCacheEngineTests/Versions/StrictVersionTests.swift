@@ -123,7 +123,7 @@ import Testing
     @Test func removalThrowsIfAnotherVersionHasNoQuorum() async throws {
         try await withPeers(3) { cluster in
             let new = products(on: cluster.peers[0], release: 2)
-            _ = catalog.products(on: cluster.peers[1], release: 1, options: CacheOptions(copies: 3, readFrom: 2, ackedBy: 3, version: 1))
+            _ = catalog.products(on: cluster.peers[1], release: 1, options: .strict(copies: 3, readFrom: 2, ackedBy: 3).with(version: 1))
             try await cluster.waitForCaches(2)
             try await cluster.pause(cluster.peers[2])
             try await expectError(.indeterminate) { try await new.cache.remove(1) }

@@ -138,7 +138,11 @@ import Testing
     @Test func dependentsOfEachVersionFollowEveryChange() async throws {
         try await withCanary { cluster, releases in
             let pages = zip(cluster.peers, releases).map { peer, release in
-                let options = CacheOptions(nearFor: .zero, version: .init("\(release.number)"), dependsOn: [release.cache])
+                let options = CacheOptions.reloadable().with(
+                    nearFor: .zero,
+                    version: .init("\(release.number)"),
+                    dependsOn: [release.cache]
+                )
                 return peer.cache("pages", key: Int.self, value: String.self, options: options) { try await release.cache.get($0) }
             }
             try await cluster.waitForCaches(4)
@@ -160,7 +164,12 @@ import Testing
         }
         try await withTestCluster(2) { cluster in
             let peer = cluster.peers[0]
-            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [Name(name: "products")]))
+            let pages = peer.cache(
+                "pages",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(dependsOn: [Name(name: "products")])
+            )
             let release = catalog.products(on: peer, release: 2)
             let writer = catalog.products(on: cluster.peers[1], release: 3)
             try await cluster.waitForCaches(3)
@@ -192,7 +201,7 @@ import Testing
     @Test func buildVersionFollowsTheReleaseName() async throws {
         let names = Lock(["a", "a", "b"])
         try await withTestCluster(3, configure: { $0.release = names.withLock { $0.removeFirst() } }) { cluster in
-            let options = CacheOptions(nearFor: .zero, version: .build)
+            let options = CacheOptions.reloadable().with(nearFor: .zero, version: .build)
             let releases = cluster.peers.map { peer in
                 catalog.products(on: peer, release: peer.configuration.release == "a" ? 1 : 2, options: options)
             }
@@ -208,12 +217,14 @@ import Testing
         let peer = try CachePeer.alone()
         try await catalog.products(on: peer, release: 2).expectCurrentValues()
         try await peer.cache("products", key: Int.self, value: String.self).expect(1, "2: 1")
-        try await expectError(.incompatibleCache) { _ = try await peer.cache("products", key: Int.self, value: Int.self).get(1) }
+        try await expectError(.incompatibleCache) {
+            _ = try await peer.cache("products", key: Int.self, value: Int.self, options: .reloadable()).get(1)
+        }
         #expect(catalog.loadCount == Catalog.keys.count)
     }
 
     @Test func versionIsRejectedWhereItCannotWork() async throws {
-        let cases = [("c", CacheOptions.cacheOnly()), (String(repeating: "c", count: 104), CacheOptions())]
+        let cases = [("c", CacheOptions.cacheOnly()), (String(repeating: "c", count: 104), CacheOptions.reloadable())]
         for (name, var options) in cases {
             options.version = 2
             let cache = try CachePeer.alone().cache(name, key: Int.self, value: Int.self, options: options)
@@ -230,9 +241,9 @@ import Testing
             return [loaded.codec.name, batch.codec.name]
         }
         let peer = try CachePeer.alone()
-        let text = peer.cache("text", key: Int.self, value: String.self).codec.name
-        let bytes = peer.cache("bytes", key: Int.self, value: [UInt8].self).codec.name
-        let number = peer.cache("number", key: Int.self, value: Int.self).codec.name
+        let text = peer.cache("text", key: Int.self, value: String.self, options: .reloadable()).codec.name
+        let bytes = peer.cache("bytes", key: Int.self, value: [UInt8].self, options: .reloadable()).codec.name
+        let number = peer.cache("number", key: Int.self, value: Int.self, options: .reloadable()).codec.name
         #expect(try codecNames(of: String.self) == [text, text])
         #expect(try codecNames(of: [UInt8].self) == [bytes, bytes])
         #expect(try codecNames(of: Int.self) == [number, number])

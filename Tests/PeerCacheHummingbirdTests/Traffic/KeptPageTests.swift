@@ -10,13 +10,14 @@ import Testing
 
 @testable import PeerCacheEngine
 @testable import PeerCacheHummingbird
+@testable import PeerCacheTestSupport
 
 /// Tests that a page which outlasts a handler call is removed by exactly the invalidations that concern it.
 @Suite(.simulated, .timeLimit(.minutes(5))) struct KeptPageTests {
     private static let failing = Visit(quirk: .throwsError)
     private static let keepingVisits = [failing, Visit(quirk: .setsCookie), Visit(scheme: "http")]
 
-    private let options = CacheOptions(ttl: .seconds(3), staleFor: .seconds(600))
+    private let options = CacheOptions.reloadable(ttl: .seconds(3)).with(staleFor: .seconds(600))
     private let untilExpired = Duration.milliseconds(3_200)
 
     @Test(arguments: keepingVisits, [false, true]) func delayedRemovalCoversAKeptPage(odd: Visit, isByTag: Bool) async throws {
@@ -24,10 +25,7 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func delayedRemovalCoversAKeptPageInAStrictCache(isByTag: Bool) async throws {
-        var strict = options
-        strict.copies = 3
-        strict.ackedBy = 2
-        strict.readFrom = 2
+        let strict = options.applied(to: .strict)
         try await checkDelayedRemoval(after: Self.failing, isByTag: isByTag, options: strict, instances: 3)
     }
 
@@ -77,7 +75,7 @@ import Testing
     }
 
     @Test(arguments: [false, true], [300, 3_000]) func removedPageReplacesNoError(varies: Bool, delayMilliseconds: Int) async throws {
-        let options = CacheOptions(ttl: .seconds(60), loadTimeout: .seconds(1))
+        let options = CacheOptions.reloadable(ttl: .seconds(60)).with(loadTimeout: .seconds(1))
         try await SimulatedSite.run(SimulatedRoute(variesByLanguage: varies), options: options) { site in
             try await site.send(Visit().times(2))
             let hanging = SimulatedSite(SimulatedRoute(delay: .milliseconds(delayMilliseconds)), caches: site.caches)
@@ -133,7 +131,7 @@ import Testing
     }
 
     @Test func variantsFromALaggingDatabaseEndWithTheLag() async throws {
-        let options = CacheOptions(ttl: .seconds(60), staleFor: .seconds(600), sourceLag: .seconds(3))
+        let options = CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: .seconds(600), sourceLag: .seconds(3))
         try await SimulatedSite.run(SimulatedRoute(variesByLanguage: true), options: options) { site in
             let german = Visit(headers: [.acceptLanguage: "de"])
             await site.caches[0].invalidate("/page", host: "shop")

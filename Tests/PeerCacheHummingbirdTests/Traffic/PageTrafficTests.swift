@@ -7,9 +7,11 @@ import PeerCacheTesting
 import PeerCacheTransport
 import Testing
 
+@testable import PeerCacheTestSupport
+
 /// Tests that cached pages survive reloads, outages, slow handlers and odd visitors.
 @Suite(.simulated, .timeLimit(.minutes(5))) struct PageTrafficTests {
-    private let options = CacheOptions(ttl: .seconds(3), staleFor: .seconds(600))
+    private let options = CacheOptions.reloadable(ttl: .seconds(3)).with(staleFor: .seconds(600))
     private let untilExpired = Duration.milliseconds(3_200)
     private let crowd = Visit().times(12)
 
@@ -55,7 +57,7 @@ import Testing
 
     @Test(arguments: [0, 270_000], [0, 600]) func waitersShareAHandlerThatIsSlowerThanTheTTL(bytes: Int, staleSeconds: Int) async throws {
         let route = SimulatedRoute(delay: .milliseconds(1_200), cacheControl: "s-maxage=1", paddingBytes: bytes)
-        try await SimulatedSite.run(route, options: .init(staleFor: .seconds(staleSeconds))) { site in
+        try await SimulatedSite.run(route, options: .reloadable().with(staleFor: .seconds(staleSeconds))) { site in
             for _ in 0..<2 {
                 let outcomes = try await site.send((0..<12).map { Visit(startsAfter: .milliseconds(100 * $0)) })
                 #expect(outcomes.runCount == 1)
@@ -65,7 +67,7 @@ import Testing
     }
 
     @Test(arguments: [0, 600], [20, 400]) func crowdSharesOneRunAfterAnOddVisit(staleSeconds: Int, gapMilliseconds: Int) async throws {
-        try await SimulatedSite.run(options: .init(ttl: .seconds(1), staleFor: .seconds(staleSeconds)), instances: 1) { site in
+        try await SimulatedSite.run(options: .reloadable(ttl: .seconds(1)).with(staleFor: .seconds(staleSeconds)), instances: 1) { site in
             for odd in Visit.oddRequests + Visit.oddResponses {
                 try await site.send([Visit(method: .post)])
                 try await site.send([Visit(startsAfter: SimulatedSite.slack)])
@@ -78,7 +80,7 @@ import Testing
     }
 
     @Test(arguments: [0, 600]) func crowdSharesOneRunAfterAnOutage(staleSeconds: Int) async throws {
-        try await SimulatedSite.run(options: .init(ttl: .seconds(60), staleFor: .seconds(staleSeconds))) { site in
+        try await SimulatedSite.run(options: .reloadable(ttl: .seconds(60)).with(staleFor: .seconds(staleSeconds))) { site in
             try await site.send(Visit(quirk: .throwsError).times(3))
             try await ClusterClock.sleep(for: .seconds(13))
             #expect(try await site.send(Visit().times(6)).runCount == 1)
@@ -86,7 +88,7 @@ import Testing
     }
 
     @Test func bypassLastsAsLongAsTheOutage() async throws {
-        try await SimulatedSite.run(options: .init(ttl: .seconds(60)), instances: 1) { site in
+        try await SimulatedSite.run(options: .reloadable(ttl: .seconds(60)), instances: 1) { site in
             let crowd = Visit(quirk: .throwsError).times(3)
             try await site.send(crowd)
             for _ in 0..<4 {
@@ -115,7 +117,7 @@ import Testing
     }
 
     @Test func reloadsThatTimeOutKeepThePage() async throws {
-        try await SimulatedSite.run(options: .init(ttl: .seconds(60), loadTimeout: .seconds(1))) { site in
+        try await SimulatedSite.run(options: .reloadable(ttl: .seconds(60)).with(loadTimeout: .seconds(1))) { site in
             try await site.send([Visit()])
             let hanging = SimulatedSite(SimulatedRoute(delay: .seconds(3)), caches: site.caches)
             #expect(try await hanging.send(Visit.reload.with(.throwsError).times(6)).failureCount == 0)

@@ -7,6 +7,8 @@ import PeerCacheTransport
 import PeerCacheWireSamples
 import Testing
 
+@testable import PeerCacheTestSupport
+
 /// Sends the same random traffic to an application with and without the middleware. The cache must never make a visit worse.
 @Suite(.simulated, .timeLimit(.minutes(10))) struct PageTwinTests {
     @Test(arguments: Seeds.sweep(1...20)) func cachedSiteIsNeverWorseThanItsTwin(seed: UInt64) async throws {
@@ -19,7 +21,7 @@ import Testing
             isStreamed: random.below(2) == 0,
             paddingBytes: random.pick([0, 0, 0, 270_000])
         )
-        let options = CacheOptions(ttl: Twins.lifetime, staleFor: .seconds(random.pick([0, 3, 600])))
+        let options = CacheOptions.reloadable(ttl: Twins.lifetime).with(staleFor: .seconds(random.pick([0, 3, 600])))
         try await SimulatedSite.run(route, options: options, instances: random.pick([1, 2, 3])) { site in
             var twins = Twins(seed: seed, random: random, staleFor: options.staleFor, cached: site, uncached: SimulatedSite(route))
             for _ in 0..<6 {

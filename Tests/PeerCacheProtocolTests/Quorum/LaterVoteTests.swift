@@ -24,6 +24,7 @@ import PeerCacheTestTraits
         configuration.slotRange = 0..<10
         func answer(_ seal: Seal, of peer: PeerID, knowsFirst: Bool) -> SealResponse {
             var answer = SealResponse()
+            answer.since = seal.since
             answer.previouslyVoted = seal.slots
             let together =
                 peer == both

@@ -41,7 +41,8 @@ import PeerCacheTestTraits
                     case .seal(let seal) where seal.isQuery:
                         machine.handle(.answered(id, .none), now: now, into: &effects)
                     case .seal(let seal):
-                        let answer = SealResponse(voting: isFirst ? SlotSet() : seal.slots)
+                        var answer = SealResponse(voting: isFirst ? SlotSet() : seal.slots)
+                        answer.since = seal.since
                         machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
                     case .pull(let pull):
                         let answer = VoterMachine.Response.pulled(finishedSlotCount: pull.slots.count, nextBucket: 0, bytes: 0)

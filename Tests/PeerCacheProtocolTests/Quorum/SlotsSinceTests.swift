@@ -59,6 +59,7 @@ import Testing
                 effects = []
                 for case .call(let id, .seal(let seal), let peer) in calls where seal.slots.contains(slot) && (peer == p || peer == b) {
                     var answer = SealResponse(discardTimes: peer == p ? discarded : [])
+                    answer.since = seal.since
                     let list = VoterList(
                         voters: Array(ids.dropFirst()),
                         since: ClockReading(rawValue: 100),

@@ -69,7 +69,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [false, true]) func readsNeverSeePartOfAWrite(isStrict: Bool) async throws {
         let keys = (0..<6).map { "k\($0)" }
-        try await withPorts(3, options: isStrict ? .strict : .init()) { _, ports in
+        try await withPorts(3, options: isStrict ? .strict : nil) { _, ports in
             let isWriting = Lock(true)
             try await withClients(5, of: ports) { index, client in
                 guard index > 0 else {

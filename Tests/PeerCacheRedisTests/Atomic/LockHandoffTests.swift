@@ -24,7 +24,8 @@ import PeerCacheTestTraits
     }
 
     /// Stops the last peer or adds a new one, and runs `body` once the first peer has the new placement.
-    private func perform(_ change: Change, _ peers: [CachePeer], _ options: CacheOptions, then body: () async throws -> Void) async throws {
+    private func perform(_ change: Change, _ peers: [CachePeer], _ options: CacheOptions?, then body: () async throws -> Void) async throws
+    {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             switch change {
@@ -40,7 +41,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: Change.allCases, [false, true]) func keysStayLockedUntilTheyAreWritten(change: Change, isStrict: Bool) async throws {
-        let options = isStrict ? CacheOptions.strict : .init()
+        let options = isStrict ? CacheOptions.strict : nil
         let keys = names.map { Array($0.utf8) }
         try await withPorts(3, options: options, configure: useLongTimeout) { peers, ports in
             for peer in peers {
@@ -90,7 +91,7 @@ import PeerCacheTestTraits
                 try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) }
             )
             #expect(!locked.mayHaveExpiredEarly)
-            try await perform(.join, peers, .init()) {
+            try await perform(.join, peers, nil) {
                 try await eventually("the locks have expired") {
                     peers.allSatisfy { !ByteCache($0, "zero").cache.owner.updateQueue.hasLocks }
                 }
@@ -121,7 +122,7 @@ import PeerCacheTestTraits
                 group.addTask { @Sendable in
                     defer { isRunning.withLock { $0 = false } }
                     try await waitForTransfers()
-                    try await perform(change, peers, .init()) {
+                    try await perform(change, peers, nil) {
                         try await waitForTransfers()
                         isRunning.withLock { $0 = false }
                         try await eventually("the clients have finished") { transfers.withLock { $0 } < 0 }

@@ -161,7 +161,7 @@ import PeerCacheTestTraits
 
     @Test func swiftCacheSharesValuesWithRedisClients() async throws {
         try await withPorts(1) { peers, ports in
-            let cache = peers[0].cache("zero", key: [UInt8].self, value: ByteBuffer.self)
+            let cache = peers[0].cache("zero", key: [UInt8].self, value: ByteBuffer.self, options: .reloadable(ttl: .hours(1)))
             try await RespClient.connected(to: ports[0].address) { client in
                 try await client.expect("SET k v", .ok)
                 #expect(try await cache.get(Array("k".utf8)) == ByteBuffer(string: "v"))

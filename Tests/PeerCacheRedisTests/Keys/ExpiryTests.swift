@@ -25,7 +25,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [1, 2]) func expireConditionsIgnoreDefaultTTL(peers: Int) async throws {
-        try await withPorts(peers, options: CacheOptions(ttl: .seconds(3600))) { _, ports in
+        try await withPorts(peers, options: .reloadable(ttl: .seconds(3600))) { _, ports in
             try await withClients(1, of: ports) { _, client in
                 func expectTTL(_ key: String, _ seconds: Int64) async throws {
                     guard case .integer(let ttl) = try await client.execute("TTL \(key)") else { throw RespClient.ConnectionClosed() }

@@ -24,7 +24,7 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
 func makeNode(
     joining seed: CachePeer?,
     connectionsMax: Int = 100,
-    options: CacheOptions = .init(),
+    options: CacheOptions? = nil,
     configure: (inout CachePeerConfiguration) -> Void = { _ in }
 ) throws -> (peer: CachePeer, port: RedisPort) {
     var configuration = CachePeerConfiguration(cluster: "redis")
@@ -46,7 +46,7 @@ func makeNode(
 func withPorts(
     _ count: Int,
     connectionsMax: Int = 100,
-    options: CacheOptions = .init(),
+    options: CacheOptions? = nil,
     configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
     _ body: ([CachePeer], [RedisPort]) async throws -> Void
 ) async throws {

@@ -22,7 +22,7 @@ import Testing
     private struct Unreadable: Error {}
 
     private static let original = User(password: "not encoded")
-    private static let options = CacheOptions(nearFor: .seconds(60))
+    private static let options = CacheOptions.reloadable().with(nearFor: .seconds(60))
 
     @Test func loadsAndWritesDropPropertiesThatAreNotEncoded() async throws {
         try await withCluster(of: 2) { peers in

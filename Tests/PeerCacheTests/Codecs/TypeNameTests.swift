@@ -4,6 +4,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTestSupport
 
 private struct PrivateRow: Codable {
     var number = 0
@@ -17,7 +18,7 @@ private struct PrivateRow: Codable {
 
     private func expectFingerprint(of type: (some Codable & Sendable).Type, isFrom name: String) throws {
         let peer = try CachePeer.alone()
-        let types = peer.cache("rows", key: Int.self, value: type).untyped.descriptor.types
+        let types = peer.cache("rows", key: Int.self, value: type, options: .reloadable()).untyped.descriptor.types
         #expect(types.value == name)
         #expect(types.fingerprint == UInt32(truncatingIfNeeded: publicHash("Swift.Int\u{0}\(name)\u{0}json")))
     }
@@ -46,11 +47,11 @@ private struct PrivateRow: Codable {
         let peer = try CachePeer.alone()
         do {
             struct Row: Codable {}
-            try await peer.cache("rows", key: Int.self, value: Row.self).set(1, Row())
+            try await peer.cache("rows", key: Int.self, value: Row.self, options: .reloadable()).set(1, Row())
         }
         do {
             struct Row: Codable {}
-            let rows = peer.cache("rows", key: Int.self, value: Row.self)
+            let rows = peer.cache("rows", key: Int.self, value: Row.self, options: .reloadable())
             let error = await #expect(throws: PeerCacheError.self) { try await rows.get(1) }
             #expect(error?.code == .incompatibleCache)
         }

@@ -30,7 +30,7 @@ import Testing
 
     /// With a `readFrom` of 2, the cache is strict.
     private static func options(readFrom: Int) -> CacheOptions {
-        CacheOptions(copies: 3, readFrom: readFrom, ackedBy: 2, nearFor: .zero)
+        (readFrom == 2 ? CacheOptions.strict : .cacheOnly()).with(nearFor: .zero)
     }
 
     /// Writes to every replica without suspending, so that a codec can place the write between a read and its reload.
@@ -61,7 +61,7 @@ import Testing
 
     @Test func updateKeepsTheValueUnlessItAssignsOne() async throws {
         let peer = try CachePeer.alone()
-        let cache = peer.cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec())
+        let cache = peer.cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec(), options: .reloadable())
         try await cache.set(1, "team")
         try await cache.touch(1, ttl: .seconds(60))
         try await cache.update(1) { (plan: inout String?) -> Void in plan?.append("+") }
@@ -194,8 +194,8 @@ import Testing
 
     @Test func valueDerivedFromUndecodableInputIsNotStored() async throws {
         try await withCluster(of: 1) { peers in
-            let plans = peers[0].cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec())
-            let pages = peers[0].cache("pages", key: Int.self, value: String.self, options: CacheOptions(dependsOn: [plans])) { key in
+            let plans = peers[0].cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec(), options: .reloadable())
+            let pages = peers[0].cache("pages", key: Int.self, value: String.self, options: .reloadable().with(dependsOn: [plans])) { key in
                 try await plans.get(key) ?? "no plan"
             }
             try await plans.set(1, "team")
@@ -207,7 +207,13 @@ import Testing
     @Test func everyReadIsCountedAndOneIsLogged() async throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone { $0.logger = log.logger }
-        let cache = peer.cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec(), options: CacheOptions(nearFor: .zero))
+        let cache = peer.cache(
+            "plans",
+            key: Int.self,
+            value: String.self,
+            codec: Self.oldCodec(),
+            options: .reloadable().with(nearFor: .zero)
+        )
         try await cache.set(1, "team")
         _ = try await cache.get(1)
         _ = try await cache.getMany([1])

@@ -1,3 +1,4 @@
+import Foundation
 import PeerCacheTestTraits
 import Testing
 
@@ -32,6 +33,23 @@ import Testing
         for _ in 0..<2 {
             #expect(ValueType.isShareable(Holder(content: [1, 2])))
             #expect(ValueType.isShareable(Holder(content: Holder(content: "text"))))
+        }
+    }
+
+    @Test func commonValueTypesAreShareable() {
+        let values: [Any] = [
+            Date(), UUID(), Decimal(1), Locale(identifier: "de"), TimeZone.gmt, DateComponents(day: 1), Character("a"), [1, 2].dropFirst(),
+        ]
+        for value in values {
+            #expect(ValueType.isShareable(Holder(content: [value])), "\(type(of: value))")
+        }
+    }
+
+    @Test func elementsAreExaminedUnlessTheirTypeIsPlain() {
+        for _ in 0..<2 {
+            expectOnlyFirstIsShareable([Holder<Object?>(content: nil)], [Holder(content: nil), Holder(content: .some(Object()))])
+            expectOnlyFirstIsShareable([Holder(content: 1)] as [Any], [Holder(content: 1), Object()])
+            expectOnlyFirstIsShareable([Object]()[...], [Object()][...])
         }
     }
 

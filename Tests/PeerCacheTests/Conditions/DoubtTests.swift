@@ -31,16 +31,16 @@ import Testing
     }
 
     private func makeProducts(on peer: CachePeer) -> Cache<Int, String> {
-        let options = CacheOptions(ttl: .seconds(600), nearFor: .seconds(30), staleFor: .seconds(600))
+        let options = CacheOptions.reloadable(ttl: .seconds(600)).with(nearFor: .seconds(30), staleFor: .seconds(600))
         return peer.cache("products", key: Int.self, value: String.self, options: options) { [rows] id in rows.query(id) }
     }
 
     @Test(arguments: [false, true]) func reloadableValuesAreAtMostFiveSecondsOld(hasTier: Bool) async throws {
         try await withPeerInDoubt(hasTier: hasTier) { peer, _ in
             let products = makeProducts(on: peer)
-            let derived = CacheOptions(dependsOn: [products])
+            let derived = CacheOptions.reloadable().with(dependsOn: [products])
             let pages = peer.cache("pages", key: Int.self, value: String.self, options: derived) { try await products.get($0) }
-            let fragments = peer.cache("fragments", key: Int.self, value: String.self)
+            let fragments = peer.cache("fragments", key: Int.self, value: String.self, options: .reloadable())
             let banner = peer.everywhere("banner", initially: "", refreshEvery: .seconds(600)) { [rows] in rows.query(1) ?? "" }
 
             for version in ["first", "second", "third"] {
@@ -60,7 +60,7 @@ import Testing
     @Test func cacheOnlyValuesAreKept() async throws {
         try await withPeerInDoubt { peer, _ in
             let carts = peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
-            let notes = peer.cache("notes", key: Int.self, value: String.self)
+            let notes = peer.cache("notes", key: Int.self, value: String.self, options: .bestEffort())
             try await carts.set(1, "full")
             try await notes.set(1, "kept")
             _ = try await carts.getOrLoad(2) { "empty" }
@@ -70,9 +70,9 @@ import Testing
         }
     }
 
-    @Test func cacheWithoutALoaderKeepsWrittenValuesButNotLoadedOnes() async throws {
+    @Test func cacheOnlyCacheWithALoaderKeepsWrittenValuesButNotLoadedOnes() async throws {
         try await withPeerInDoubt { peer, _ in
-            let notes = peer.cache("notes", key: Int.self, value: String.self)
+            let notes = peer.cache("notes", key: Int.self, value: String.self, options: .cacheOnly()) { _ in nil }
             try await notes.set(1, "written")
             _ = try await notes.getOrLoad(2) { "loaded" }
             try await ClusterClock.sleep(for: Self.ageMax)
@@ -98,7 +98,7 @@ import Testing
         }
         try await withTestCluster(2, configure: configure) { cluster in
             // These quorums let the survivor read by itself.
-            let options = CacheOptions(copies: 2, readFrom: 1, ackedBy: 2)
+            let options = CacheOptions.strict(copies: 2, readFrom: 1, ackedBy: 2)
             let rows = rows
             let caches = cluster.peers.map { peer in
                 peer.cache("strict", key: Int.self, value: String.self, options: options) { rows.query($0) }

@@ -38,7 +38,7 @@ import PeerCacheTestTraits
             key: Int.self,
             value: String.self,
             codec: .utf8,
-            options: .init(nearFor: .zero, absentFor: .seconds(60)),
+            options: .reloadable().with(nearFor: .zero, absentFor: .seconds(60)),
             batch: batch
         ) { try database.rows($0) }
     }
@@ -105,7 +105,7 @@ import PeerCacheTestTraits
                 key: Int.self,
                 value: String.self,
                 codec: .utf8,
-                options: .init(nearFor: .zero),
+                options: .reloadable().with(nearFor: .zero),
                 batch: 100
             ) { keys in
                 let call = calls.withLock { calls in

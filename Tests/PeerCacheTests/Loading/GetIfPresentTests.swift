@@ -68,7 +68,7 @@ import PeerCacheTestTraits
     /// freed.
     @Test func readersDoNotQueueWithUpdates() async throws {
         try await withTestCluster(2) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .reloadable()) }
             try await cluster.settle()
             try await caches[0].set(1, 1)
             let key = caches[0].untyped.descriptor.key(1.keyBytes)
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
 
     @Test func replicasServeReadsAfterTheOwnerIsKilled() async throws {
         let source = TestSource()
-        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
+        let options = CacheOptions.cacheOnly().with(nearFor: .zero)
         let make: @Sendable (CachePeer) -> Cache<Int, String> = { peer in
             peer.cache("c", key: Int.self, value: String.self, options: options) { _ in try await source.load() }
         }

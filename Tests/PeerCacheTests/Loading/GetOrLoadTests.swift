@@ -264,7 +264,7 @@ import PeerCacheTestTraits
     @Test func waiterTakesOverWhenTheLoadingPeerStops() async throws {
         try await withCluster(of: 2) { peers in
             func cache(_ peer: CachePeer) -> Cache<Int, String> {
-                peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+                peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
             }
             let caches = peers.map(cache)
             let gate = Gate()

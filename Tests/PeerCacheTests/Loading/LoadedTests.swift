@@ -27,7 +27,7 @@ import PeerCacheTestTraits
 
     private func withCaches(
         _ kind: LoadingFixture.Kind,
-        _ options: CacheOptions = .init(),
+        _ options: CacheOptions = .reloadable(),
         _ body: ([Cache<Int, String>], Source, LoadingFixture) async throws -> Void
     ) async throws {
         let source = Source()
@@ -36,9 +36,7 @@ import PeerCacheTestTraits
             var options = options
             options.nearFor = .zero
             if isStrict {
-                options.copies = 3
-                options.readFrom = 2
-                options.ackedBy = 2
+                options = options.applied(to: .strict)
             }
             let caches = peers.map {
                 $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: options) { _, old in source.load(old) }
@@ -49,7 +47,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func loaderSetsTheTTL(kind: LoadingFixture.Kind) async throws {
-        try await withCaches(kind, CacheOptions(ttl: .seconds(3_600))) { caches, source, _ in
+        try await withCaches(kind, CacheOptions.reloadable(ttl: .seconds(3_600))) { caches, source, _ in
             source.setResult(Loaded("short", ttl: .seconds(60)))
             for cache in caches {
                 try await cache.expect(1, "short")
@@ -71,7 +69,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func loaderReceivesTheExpiredValue(kind: LoadingFixture.Kind) async throws {
-        try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
+        try await withCaches(kind, CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: .seconds(60))) { caches, source, fixture in
             source.setResult(Loaded("new"))
             for key in 0..<4 {
                 fixture.storeOnAllPeers("old", key, secondsAgo: 90)
@@ -88,7 +86,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func refreshingLoaderReceivesTheCurrentValue(kind: LoadingFixture.Kind) async throws {
-        try await withCaches(kind, CacheOptions(ttl: .seconds(60), refreshAt: 0.5)) { caches, source, fixture in
+        try await withCaches(kind, CacheOptions.reloadable(ttl: .seconds(60)).with(refreshAt: 0.5)) { caches, source, fixture in
             source.setResult(Loaded("new"))
             fixture.storeOnAllPeers("fresh", secondsAgo: 50)
             try await eventually("the value is refreshed") { try await caches[0].get(1) == "new" }
@@ -97,7 +95,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func unstoredValueIsReturnedButNotCached(kind: LoadingFixture.Kind) async throws {
-        try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
+        try await withCaches(kind, CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: .seconds(60))) { caches, source, fixture in
             fixture.storeOnAllPeers("old", secondsAgo: 90)
             source.setResult(Loaded("partial", isStored: false))
             for cache in caches {
@@ -113,7 +111,7 @@ import PeerCacheTestTraits
 
     /// The loader returns the previous value, as it would after a "Not Modified" response.
     @Test(arguments: LoadingFixture.Kind.allCases) func anUnchangedValueKeepsItsTags(kind: LoadingFixture.Kind) async throws {
-        try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, _ in
+        try await withCaches(kind, CacheOptions.reloadable(ttl: .seconds(60)).with(staleFor: .seconds(60))) { caches, source, _ in
             for key in 0..<4 {
                 source.setResult(Loaded("page", ttl: .milliseconds(100), tags: ["t"]))
                 try await caches[0].expect(key, "page")

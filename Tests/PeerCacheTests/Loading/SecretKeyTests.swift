@@ -6,11 +6,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// `keysAreSecret` applies if any registration of a cache sets it.
+/// Tests that errors do not reveal the keys of a cache with `keysAreSecret`.
 @Suite(.simulated) struct SecretKeyTests {
     private func sessions(_ peer: CachePeer, loader: @escaping @Sendable (String) async throws -> String?) -> Cache<String, String> {
-        _ = peer.cache("sessions", key: String.self, value: String.self, options: .init(loadTimeout: .milliseconds(20)), loader: loader)
-        return peer.cache("sessions", key: String.self, value: String.self, options: .init(keysAreSecret: true))
+        let options = CacheOptions.reloadable().with(loadTimeout: .milliseconds(20), keysAreSecret: true)
+        return peer.cache("sessions", key: String.self, value: String.self, options: options, loader: loader)
     }
 
     @Test func loadTimeoutsHideTheKey() async throws {
@@ -32,13 +32,5 @@ import PeerCacheTestTraits
         )
         #expect(!"\(error)".contains("8d1f0c3a"))
         withExtendedLifetime(peer) {}
-    }
-
-    @Test func aTypedRegistrationKeepsTheSettingOfAnUntypedOne() throws {
-        let peer = try CachePeer.alone()
-        _ = peer.register("sessions", options: .init(keysAreSecret: true, throwsIfUnreachable: true), types: .untyped, loader: nil)
-        let cache = peer.cache("sessions", key: String.self, value: String.self)
-        #expect(cache.untyped.descriptor.keysAreSecret)
-        #expect(cache.untyped.classification.throwsIfUnreachable)
     }
 }

@@ -114,11 +114,11 @@ import PeerCacheTestTraits
         var configuration = CachePeerConfiguration(cluster: "test")
         configuration.metricsFactory = TestMetrics()
         let peer = try CachePeer(configuration: configuration)
-        _ = peer.cache("c", key: Int.self, value: String.self)
+        _ = peer.cache("c", key: Int.self, value: String.self, options: .reloadable())
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 for _ in 0..<300 {
-                    _ = peer.cache("c", key: Int.self, value: Int.self)
+                    _ = peer.cache("c", key: Int.self, value: Int.self, options: .reloadable())
                 }
             }
             group.addTask {
@@ -133,13 +133,13 @@ import PeerCacheTestTraits
     @Test func registeringACacheAgainDoesNotDoubleCount() async throws {
         let metrics = TestMetrics()
         try await withCluster(of: 1, configure: { $0.metricsFactory = metrics }) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
             let sets = try metrics.expectCounter("peercache_sets_total", [("cluster", "test"), ("cache", "c")])
             for id in 0..<5 {
                 try await cache.set(id, "x")
             }
             try await eventually("the sets are reported") { sets.totalValue == 5 }
-            _ = peers[0].cache("c", key: Int.self, value: Int.self)
+            _ = peers[0].cache("c", key: Int.self, value: Int.self, options: .reloadable())
             try await cache.set(1, "x")
             try await eventually("the next report has arrived") { sets.totalValue > 5 }
             #expect(sets.totalValue == 6)
@@ -149,7 +149,7 @@ import PeerCacheTestTraits
     /// The cache has no loader. Each `getOrLoad` call in the loop misses and runs its closure.
     @Test func getOrLoadCountsLoadsAsMisses() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = peers.map { $0.cache("pages", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("pages", key: Int.self, value: String.self, options: .reloadable()) }
             for key in 0..<40 {
                 #expect(try await caches[key % 2].getOrLoad(key) { "page \(key)" } == "page \(key)")
             }
@@ -166,8 +166,8 @@ import PeerCacheTestTraits
 
     @Test func evictionsAreCountedPerCache() async throws {
         try await withCluster(of: 1, configure: { $0.memory = .megabytes(2) }) { peers in
-            let pages = peers[0].cache("pages", key: Int.self, value: [UInt8].self)
-            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self)
+            let pages = peers[0].cache("pages", key: Int.self, value: [UInt8].self, options: .reloadable())
+            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .reloadable())
             for key in 0..<100 {
                 try await sessions.set(key, [1])
             }
@@ -186,7 +186,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
             let peer = peers[0]
             let strict = peers.map { peer in
-                peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)) { key in
+                peer.cache("strict", key: Int.self, value: Int.self, options: .strict) { key in
                     try await ClusterClock.sleep(for: .milliseconds(30))
                     return key
                 }
@@ -196,7 +196,7 @@ import PeerCacheTestTraits
             let reads = strict.untyped.statistics.metrics.operations.reading(.getMany)
             #expect(reads.count == 1, "the duration includes the load")
             #expect(reads.sum.nanoseconds >= 30_000_000, "the duration includes the load")
-            let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
+            let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .reloadable().with(nearFor: .zero)) }[0]
             for key in 0..<8 {
                 try await fast.set(key, key)
             }

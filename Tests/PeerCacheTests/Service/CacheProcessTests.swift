@@ -32,7 +32,7 @@ import Testing
     }
 
     private func users(_ process: CacheProcess, database: String) -> Cache<Int, String> {
-        process.peer.cache("users", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in database }
+        process.peer.cache("users", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in database }
     }
 
     private func withServer(_ body: (CacheProcess) async throws -> Void) async throws {
@@ -121,7 +121,7 @@ import Testing
         let sessions = SessionStore(test.peer, options: .sessions(ttl: .hours(1)))
         let id = try await sessions.create("Ada")
         #expect(try await sessions.get(id) == "Ada")
-        try await test.peer.cache("tiered", key: Int.self, value: Int.self, options: .init(tier: true)) { $0 }.expect(1, 1)
+        try await test.peer.cache("tiered", key: Int.self, value: Int.self, options: .reloadable().with(tier: true)) { $0 }.expect(1, 1)
         try await test.peer.cache("strict", key: Int.self, value: Int.self, options: .strict) { $0 }.expect(1, 1)
         try await expectError(.valueTooLarge) { _ = try await sessions.create(String(repeating: "x", count: 200)) }
         await test.stop()
@@ -208,7 +208,7 @@ import Testing
         try await withServer { _ in
             let command = try makeProcess(.command)
             let jobs = command.peer.channel("jobs", message: Int.self)
-            var options = CacheOptions()
+            var options = CacheOptions.reloadable()
             options.audit = .every(.seconds(10))
             _ = command.peer.cache("audited", key: Int.self, value: Int.self, options: options) { $0 }
             try await command.start()
@@ -251,7 +251,7 @@ import Testing
 
     @Test(arguments: [false, true]) func singletonFinishesItsStepBeforeTheHandoff(usesServiceGroup: Bool) async throws {
         try await withServer { survivor in
-            let options = CacheOptions(copies: 1, nearFor: .zero)
+            let options = CacheOptions.reloadable().with(copies: 1, nearFor: .zero)
             let received = survivor.peer.cache("steps", key: Int.self, value: Int.self, options: options)
             let process = try makeProcess(.server)
             let steps = process.peer.cache("steps", key: Int.self, value: Int.self, options: options)
@@ -307,7 +307,7 @@ import Testing
 
     @Test func noServiceRunsIfThePeerFailsToStartOrWasStopped() async throws {
         let invalid = try makeProcess(.server)
-        _ = invalid.peer.cache("invalid", key: Int.self, value: Int.self, options: .init(copies: 0))
+        _ = invalid.peer.cache("invalid", key: Int.self, value: Int.self, options: .reloadable().with(copies: 0))
         let stopped = try makeProcess(.server)
         for process in [invalid, stopped] {
             process.add(ClosureService { Issue.record("the service has run") })

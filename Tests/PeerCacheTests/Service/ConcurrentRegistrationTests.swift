@@ -11,7 +11,9 @@ import Testing
             for round in 0..<20 {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     for key in 0..<16 {
-                        group.addTask { try await peers[0].cache("cache \(round)", key: Int.self, value: Int.self).set(key, key) }
+                        group.addTask {
+                            try await peers[0].cache("cache \(round)", key: Int.self, value: Int.self, options: .reloadable()).set(key, key)
+                        }
                     }
                     try await group.waitForAll()
                 }

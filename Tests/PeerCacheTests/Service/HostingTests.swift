@@ -20,7 +20,11 @@ import PeerCacheTestTraits
         }
     }
 
-    private func cache(_ peer: CachePeer, _ options: CacheOptions = .init(nearFor: .zero), _ rows: Rows? = nil) -> Cache<Int, String> {
+    private func cache(
+        _ peer: CachePeer,
+        _ options: CacheOptions = .reloadable().with(nearFor: .zero),
+        _ rows: Rows? = nil
+    ) -> Cache<Int, String> {
         guard let rows else {
             return peer.cache("c", key: Int.self, value: String.self, options: options)
         }
@@ -29,7 +33,7 @@ import PeerCacheTestTraits
 
     @Test func peersStoreValuesOfUnregisteredCaches() async throws {
         try await withCluster(of: 3) { peers in
-            let first = cache(peers[0], .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            let first = cache(peers[0], .cacheOnly().with(nearFor: .zero))
             for key in 0..<90 {
                 try await first.set(key, "v\(key)", tags: ["t"])
             }
@@ -64,7 +68,7 @@ import PeerCacheTestTraits
     @Test func ownerStoresValuesLoadedByTheCaller() async throws {
         let rows = Rows()
         try await withCluster(of: 3) { peers in
-            let first = cache(peers[0], .init(nearFor: .zero), rows)
+            let first = cache(peers[0], .reloadable().with(nearFor: .zero), rows)
             for _ in 0..<3 {
                 for key in 0..<60 {
                     try await first.expect(key, "row \(key)")
@@ -84,7 +88,7 @@ import PeerCacheTestTraits
             }
             #expect(rows.loads == 210)
             try await first.expect(-1, nil)
-            let second = cache(peers[1], .init(nearFor: .zero), rows)
+            let second = cache(peers[1], .reloadable().with(nearFor: .zero), rows)
             for key in 0..<200 {
                 try await second.expect(key, "row \(key)")
             }
@@ -95,7 +99,9 @@ import PeerCacheTestTraits
     @Test func callerReceivesTheErrorOfItsOwnLoader() async throws {
         struct Down: Error {}
         try await withCluster(of: 2) { peers in
-            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in throw Down() }
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero)) { _ in
+                throw Down()
+            }
             for key in 0..<10 {
                 await #expect(throws: Down.self) { try await cache.get(key) }
             }
@@ -111,7 +117,7 @@ import PeerCacheTestTraits
     /// The peers that join and leave in this test register no caches.
     @Test func valuesMoveAmongPeersThatHaveNotRegisteredTheCache() async throws {
         try await withCluster(of: 1) { peers in
-            let first = cache(peers[0], .init(copies: 1, nearFor: .zero))
+            let first = cache(peers[0], .reloadable().with(copies: 1, nearFor: .zero))
             for key in 0..<200 {
                 try await first.set(key, "v\(key)")
             }
@@ -137,7 +143,7 @@ import PeerCacheTestTraits
     @Test func cacheRegisteredByAnObserverIsHostedByAllPeers() async throws {
         try await withCluster(of: 3) { peers in
             let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
-            let own = cache(observer, .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            let own = cache(observer, .cacheOnly().with(nearFor: .zero))
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 group.addTask { try await observer.run() }
@@ -158,8 +164,8 @@ import PeerCacheTestTraits
             for _ in 0..<2 {
                 for isNew in [false, true] {
                     let app = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
-                    let texts = isNew ? nil : app.cache("c", key: Int.self, value: String.self)
-                    let numbers = isNew ? app.cache("c", key: Int.self, value: Int.self) : nil
+                    let texts = isNew ? nil : app.cache("c", key: Int.self, value: String.self, options: .reloadable())
+                    let numbers = isNew ? app.cache("c", key: Int.self, value: Int.self, options: .reloadable()) : nil
                     try await withGracefulShutdown(app) {
                         for key in 0..<20 {
                             try await texts?.set(key, "v")
@@ -184,7 +190,7 @@ import PeerCacheTestTraits
             for isRestricted in [true, false, true] {
                 let app = try CachePeer(configuration: configuration)
                 let node = try CachePeer(configuration: configuration)
-                let wanted = isRestricted ? CacheOptions(tier: false, acrossRegions: .nothing) : CacheOptions()
+                let wanted = isRestricted ? CacheOptions.reloadable().with(tier: false, acrossRegions: .nothing) : CacheOptions.reloadable()
                 _ = cache(app, wanted)
                 for (joining, host) in [(app, peers[0]), (node, node)] {
                     try await join(joining) {
@@ -196,105 +202,59 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Announces a cache to a peer, and returns the memory cap that the peer applies afterwards.
-    private func announce(_ options: HostOptions?, isRelayed: Bool, to peer: CachePeer) throws -> Int? {
-        var cache = WireCache(
-            name: [67],
+    private func announcement(
+        name: [UInt8] = [67],
+        copies: Int = 2,
+        staleFor: TimeToLive = .zero,
+        isRelayed: Bool = false,
+        options: HostOptions = HostOptions(kind: .reloadable)
+    ) -> WireCache {
+        WireCache(
+            name: name,
             type: 1,
-            copies: 2,
+            copies: copies,
             ackedBy: 1,
-            nearFor: .zero,
-            staleFor: .zero,
-            isVersioned: false,
-            isRelayed: isRelayed
+            nearFor: .max,
+            staleFor: staleFor,
+            isVersioned: true,
+            isRelayed: isRelayed,
+            hostOptions: options
         )
-        cache.hostOptions = options
-        _ = try #require(peer.engine.plugins.all.first as? CacheHosting).host(cache)
+    }
+
+    /// Announces a cache to a peer, and returns the memory cap that the peer applies afterwards.
+    private func announce(memoryMax: UInt64, of storeBytes: UInt64, isRelayed: Bool = false, to peer: CachePeer) throws -> Int? {
+        let options = HostOptions(kind: .reloadable, memoryMax: memoryMax, storeBytes: storeBytes)
+        _ = try #require(peer.engine.plugins.all.first as? CacheHosting).host(announcement(isRelayed: isRelayed, options: options))
         return try #require(peer.engine.caches["C"]?.descriptor.options as? CacheOptions).memoryMax?.bytes
     }
 
-    @Test func olderPeersNeitherHideNorEraseAnnouncedOptions() async throws {
+    @Test func relayedAnnouncementDoesNotReplaceKnownOptions() async throws {
         try await withRunningPeer(testConfiguration { $0.memory = .megabytes(64) }) { peer throws in
-            let small = HostOptions(memoryMax: 2 << 20, storeBytes: 8 << 20)
-            let large = HostOptions(memoryMax: 3 << 20, storeBytes: 8 << 20)
-            #expect(try announce(nil, isRelayed: true, to: peer) == nil)
-            #expect(try announce(small, isRelayed: true, to: peer) == 2 << 20)
-            for isRelayed in [false, true] {
-                #expect(try announce(nil, isRelayed: isRelayed, to: peer) == 2 << 20)
-            }
-            #expect(try announce(large, isRelayed: true, to: peer) == 2 << 20)
-            #expect(try announce(large, isRelayed: false, to: peer) == 3 << 20)
+            #expect(try announce(memoryMax: 2 << 20, of: 8 << 20, isRelayed: true, to: peer) == 2 << 20)
+            #expect(try announce(memoryMax: 3 << 20, of: 8 << 20, isRelayed: true, to: peer) == 2 << 20)
+            #expect(try announce(memoryMax: 3 << 20, of: 8 << 20, to: peer) == 3 << 20)
         }
     }
 
     @Test func smallerHostScalesTheAnnouncedMemoryCapDown() async throws {
         try await withRunningPeer(testConfiguration { $0.memory = .megabytes(64) }) { peer throws in
             let store = peer.snapshot().storeBytesMax
-            #expect(try announce(HostOptions(memoryMax: 1 << 30, storeBytes: 16 << 30), isRelayed: false, to: peer) == store / 16)
-            #expect(try announce(HostOptions(memoryMax: 1 << 20, storeBytes: .max), isRelayed: false, to: peer) == 1 << 20)
-            #expect(try announce(HostOptions(memoryMax: .max, storeBytes: 0), isRelayed: false, to: peer) == store / 2)
+            #expect(try announce(memoryMax: 1 << 30, of: 16 << 30, to: peer) == store / 16)
+            #expect(try announce(memoryMax: 1 << 20, of: .max, to: peer) == 1 << 20)
+            #expect(try announce(memoryMax: .max, of: 0, to: peer) == store / 2)
         }
     }
 
     @Test func invalidCacheAnnouncementsAreRejected() async throws {
         try await withRunningPeer(testConfiguration()) { peer in
-            let wrong = [
-                WireCache(
-                    name: [],
-                    type: 1,
-                    copies: 2,
-                    ackedBy: 1,
-                    nearFor: .zero,
-                    staleFor: .zero,
-                    isVersioned: false,
-                    isRelayed: false
-                ),
-                WireCache(
-                    name: [0xFF],
-                    type: 1,
-                    copies: 2,
-                    ackedBy: 1,
-                    nearFor: .zero,
-                    staleFor: .zero,
-                    isVersioned: false,
-                    isRelayed: false
-                ),
-                WireCache(
-                    name: [65],
-                    type: 1,
-                    copies: 9,
-                    ackedBy: 1,
-                    nearFor: .zero,
-                    staleFor: .zero,
-                    isVersioned: false,
-                    isRelayed: false
-                ),
-                WireCache(
-                    name: [66],
-                    type: 1,
-                    copies: 2,
-                    ackedBy: 3,
-                    nearFor: .zero,
-                    staleFor: .max,
-                    isVersioned: false,
-                    isRelayed: false
-                ),
-            ]
+            let wrong = [announcement(name: []), announcement(name: [0xFF]), announcement(copies: 9), announcement(staleFor: .max)]
             let hosting = try #require(peer.engine.plugins.all.first as? CacheHosting)
             for cache in wrong {
                 #expect(hosting.host(cache) == nil)
             }
             #expect(peer.engine.caches.all.isEmpty)
-            let right = WireCache(
-                name: [67],
-                type: 1,
-                copies: 2,
-                ackedBy: 1,
-                nearFor: .max,
-                staleFor: .zero,
-                isVersioned: true,
-                isRelayed: false
-            )
+            let right = announcement()
             #expect(hosting.host(right) != nil)
             #expect(hosting.host(right) == nil, "the cache is already hosted")
             #expect(peer.engine.caches.all.count == 1)

@@ -37,7 +37,7 @@ import PeerCacheTestTraits
             loads.withLock { $0 += 1 }
             return "row \(id)"
         }
-        let options = CacheOptions(nearFor: .zero)
+        let options = CacheOptions.reloadable().with(nearFor: .zero)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: load) }
             try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { third in
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         // On an overloaded machine the owner may respond late. The long timeout keeps the caller from loading the value itself.
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(30) }) { peers in
             let caches = peers.map { peer in
-                peer.cache("stuck", key: Int.self, value: String.self, options: .init(loadTimeout: .milliseconds(300))) { id in
+                peer.cache("stuck", key: Int.self, value: String.self, options: .reloadable().with(loadTimeout: .milliseconds(300))) { id in
                     // This loader ignores cancellation.
                     await withCheckedContinuation { continuation in
                         let isStuck = stuck.withLock { stuck in
@@ -124,7 +124,12 @@ extension LifetimeTests {
     @Test func runningLoadersAreLimitedByLoadsMax() async throws {
         let gate = Lock<[CheckedContinuation<Void, Never>]>([])
         try await withCluster(of: 1, configure: { $0.limits.loadsMax = 3 }) { peers in
-            let cache = peers[0].cache("deaf", key: Int.self, value: String.self, options: .init(loadTimeout: .milliseconds(50))) { id in
+            let cache = peers[0].cache(
+                "deaf",
+                key: Int.self,
+                value: String.self,
+                options: .reloadable().with(loadTimeout: .milliseconds(50))
+            ) { id in
                 await withCheckedContinuation { continuation in gate.withLock { $0.append(continuation) } }
                 return "row \(id)"
             }

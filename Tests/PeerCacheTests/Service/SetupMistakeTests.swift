@@ -150,40 +150,4 @@ import Testing
         let afterStop = try await expectError(.alreadyRunning) { try await peer.run() }
         #expect(afterStop?.message.contains("Create a new CachePeer") == true)
     }
-
-    @Test func ignoredCacheOptionsAreReportedOnce() throws {
-        let peer = try CachePeer.alone { $0.logger = log.logger }
-        for seconds in 1...3 {
-            _ = peer.cache("users", key: Int.self, value: Int.self, options: .init(ttl: .seconds(seconds)))
-        }
-        try #require(warnings.count == 1)
-        #expect(warnings[0].contains("ttl"))
-        #expect(!warnings[0].contains("copies"))
-    }
-
-    @Test func ignoredEverywhereSettingsAreReportedOnce() throws {
-        let peer = try CachePeer.alone { $0.logger = log.logger }
-        for (seconds, expectedCount) in [(1, 0), (1, 0), (2, 1), (3, 1)] {
-            _ = peer.everywhere("flags", initially: 0, refreshEvery: .seconds(seconds)) { 1 }
-            #expect(warnings.count == expectedCount)
-        }
-    }
-
-    @Test func ignoredLoaderIsReported() throws {
-        let peer = try CachePeer.alone { $0.logger = log.logger }
-        _ = peer.cache("users", key: Int.self, value: Int.self)
-        _ = peer.cache("users", key: Int.self, value: Int.self) { key in key }
-        try #require(warnings.count == 1)
-        #expect(warnings[0].contains("loader"))
-    }
-
-    @Test func registrationThatLosesNoSettingIsNotReported() throws {
-        let peer = try CachePeer.alone { $0.logger = log.logger }
-        for seconds in 1...2 {
-            _ = peer.cache("users", key: Int.self, value: Int.self, options: .init(ttl: .minutes(5))) { key in key }
-            _ = SessionStore(peer, options: .sessions(ttl: .seconds(seconds)))
-        }
-        _ = peer.cache("users", key: Int.self, value: Int.self)
-        #expect(warnings.isEmpty)
-    }
 }

@@ -10,7 +10,7 @@ import Testing
 @Suite(.simulated, .timeLimit(.minutes(1))) struct StartTests {
     @Test func startReturnsOnceListeningAndStopHandsOff() async throws {
         func numbers(_ peer: CachePeer) -> Cache<Int, Int> {
-            peer.cache("c", key: Int.self, value: Int.self, options: .init(copies: 1))
+            peer.cache("c", key: Int.self, value: Int.self, options: .reloadable().with(copies: 1))
         }
         let first = try CachePeer(configuration: testConfiguration())
         let written = numbers(first)
@@ -57,7 +57,7 @@ import Testing
 
     @Test func cancellingTheCallerDoesNotStopThePeer() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let cache = peer.cache("c", key: Int.self, value: Int.self)
+        let cache = peer.cache("c", key: Int.self, value: Int.self, options: .reloadable())
         let starting = Task { try await peer.start() }
         starting.cancel()
         try await starting.value

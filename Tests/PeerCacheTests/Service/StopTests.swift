@@ -34,8 +34,8 @@ import PeerCacheTestTraits
     /// A stopped peer receives no more writes or invalidations, so its values could be stale.
     @Test func aStoppedPeerHasNoValues() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let near = peer.cache("near", key: Int.self, value: String.self, options: .init(nearFor: .seconds(3600)))
-        let own = peer.cache("own", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+        let near = peer.cache("near", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .seconds(3600)))
+        let own = peer.cache("own", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
         let run = Task { try await peer.run() }
         for cache in [near, own] {
             try await cache.set(1, "v")
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
                 $0.handOverTimeout = .zero
             }
         )
-        let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1))
         let run = Task { try await peer.run() }
         defer { run.cancel() }
         try await eventually("the peer listens") { peer.address != nil }
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
                 $0.handOverTimeout = .zero
             }
         )
-        let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1))
         let run = Task { try await peer.run() }
         defer { run.cancel() }
         try await eventually("the peer listens") { peer.address != nil }
@@ -115,7 +115,7 @@ import PeerCacheTestTraits
             try await eventually("all peers have joined") {
                 peers.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
             }
-            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             for key in 0..<100 {
                 try await caches[0].set(key, "value")
             }
@@ -178,7 +178,7 @@ import PeerCacheTestTraits
                 }
             )
             let caches = (peers + [third]).map {
-                $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+                $0.cache("c", key: Int.self, value: String.self, options: .reloadable().with(copies: 1, nearFor: .zero))
             }
             let run = Task { try await third.run() }
             defer { run.cancel() }

@@ -13,7 +13,7 @@ import Testing
 
     private func withStores(_ body: (CodableStore, CodableStore, TestCluster) async throws -> Void) async throws {
         @Sendable func store(_ peer: CachePeer) -> CodableStore {
-            CodableStore(peer, options: .init(ttl: .seconds(600)))
+            CodableStore(peer, options: .reloadable(ttl: .seconds(600)))
         }
         try await withTestCluster(2, prepare: { _ = store($0) }) { try await body(store($0.peers[0]), store($0.peers[1]), $0) }
     }

@@ -1,3 +1,4 @@
+import NIOCore
 import PeerCache
 import PeerCacheTestTraits
 import PeerCacheTesting
@@ -85,7 +86,7 @@ import Testing
     /// Earlier versions stored sessions under their plain IDs.
     @Test func updateFindsASessionUnderItsPlainID() async throws {
         try await withStores { stores, cluster in
-            try await CodableStore(cluster.peers[0], name: "sessions").set("id", 1)
+            try await ByteCache(cluster.peers[0], "sessions").set(Array("id".utf8), ByteBuffer(string: "1"), ttl: nil)
             #expect(try await stores[1].update("id", 2))
             #expect(try await stores[2].get("id") == 2)
         }

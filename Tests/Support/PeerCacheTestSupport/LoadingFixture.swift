@@ -60,7 +60,7 @@ struct LoadingFixture: Sendable {
         _ body: (LoadingFixture) async throws -> Void
     ) async throws {
         let source = TestSource()
-        var options = kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(nearFor: .zero)
+        var options = kind == .strict ? CacheOptions.strict : CacheOptions.reloadable().with(nearFor: .zero)
         options.ttl = .seconds(60)
         options.staleFor = .seconds(60)
         change(&options)

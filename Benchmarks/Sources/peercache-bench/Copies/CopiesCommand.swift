@@ -16,7 +16,7 @@ struct CopiesVariant {
             return .reloadable(copies: copies, nearFor: .zero)
         }
         if ackedBy == copies {
-            return CacheOptions(copies: copies, readFrom: 1, ackedBy: ackedBy)
+            return .strict(copies: copies, readFrom: 1, ackedBy: ackedBy)
         }
         var options = CacheOptions.cacheOnly()
         options.nearFor = .zero

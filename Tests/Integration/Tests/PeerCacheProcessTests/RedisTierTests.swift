@@ -14,6 +14,12 @@ import Testing
 /// Tests clusters that use a real Redis server as their tier. The tests kill, stop, fill or restore the server. They print timings but do
 /// not check them.
 @Suite(.integration, .serialized, .timeLimit(.minutes(3)), .enabled(if: RedisServerProcess.isInstalled)) struct RedisTierTests {
+    private static var withoutNearCache: CacheOptions {
+        var options = CacheOptions.reloadable(ttl: .hours(1))
+        options.nearFor = .zero
+        return options
+    }
+
     /// Starts peers in this process. The peers have too little memory for all the values, so they constantly read from the tier.
     private func withPeers(
         _ count: Int,
@@ -45,7 +51,7 @@ import Testing
                 started.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
             }
             let caches = peers.map { peer in
-                peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
+                peer.cache("c", key: Int.self, value: String.self, options: Self.withoutNearCache) { source.load($0) }
             }
             try await expectUp(peers)
             try await body(peers, caches)
@@ -153,7 +159,7 @@ import Testing
         let watermarkKey = "peercache:1:tier:all"
         func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
             try await withPeers(1, server, VersionedSource(keys: 1), memory: 64) { peers, _ in
-                try await body(peers[0].cache("all", key: Int.self, value: String.self, options: .init(nearFor: .zero)))
+                try await body(peers[0].cache("all", key: Int.self, value: String.self, options: Self.withoutNearCache))
             }
         }
         try await withCache { cache in
@@ -196,7 +202,7 @@ import Testing
         }
         func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
             try await withPeers(1, first, source) { peers, _ in
-                try await body(peers[0].cache("kept", key: Int.self, value: String.self, options: .init(nearFor: .zero)))
+                try await body(peers[0].cache("kept", key: Int.self, value: String.self, options: Self.withoutNearCache))
             }
         }
         try await withCache { cache in

@@ -1,0 +1,17 @@
+/// The object from which the readers of an ``Everywhere`` get its value.
+@usableFromInline
+final class EverywhereBox<Value: Sendable>: Sendable {
+    @usableFromInline let value: Value
+    /// Decodes the value again. This is nil if the readers may share ``value``.
+    @usableFromInline let makeCopy: (@Sendable () -> Value?)?
+
+    init(_ value: Value, makeCopy: (@Sendable () -> Value?)? = nil) {
+        self.value = value
+        self.makeCopy = makeCopy
+    }
+
+    /// Returns a value that no other reader has, unless the codec cannot decode its own output.
+    func copy() -> Value {
+        makeCopy?() ?? value
+    }
+}

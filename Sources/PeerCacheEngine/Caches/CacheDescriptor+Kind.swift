@@ -1,0 +1,55 @@
+/// The rules that follow from a cache's kind.
+extension CacheDescriptor {
+    /// Whether a data source can restore every value, including those on other peers and in the tier. Only then may they be dropped.
+    package var isReloadable: Bool {
+        switch kind {
+        case .reloadable:
+            true
+        case .cacheOnly, .bestEffort:
+            false
+        case .strict:
+            hasLoader || isVersion
+        }
+    }
+
+    /// Whether this is a primary-backup cache whose values have no other source. They are handed off first.
+    package var holdsLastCopies: Bool {
+        switch kind {
+        case .cacheOnly, .bestEffort:
+            true
+        case .reloadable, .strict:
+            false
+        }
+    }
+
+    /// Whether calls throw while the replicas, the tier or too many peers are missing, because nothing else can supply the values.
+    package var failsClosed: Bool {
+        switch kind {
+        case .cacheOnly:
+            types.hostOptions?.failsClosed ?? !hasLoader
+        case .reloadable, .bestEffort, .strict:
+            false
+        }
+    }
+
+    package var requiresTier: Bool { hasBackingStore && failsClosed }
+
+    /// Whether a replica's value, or a miss, is better than waiting for a slow owner. That is not so for values such as sessions.
+    var acceptsFallbackReads: Bool {
+        switch kind {
+        case .reloadable, .bestEffort:
+            true
+        case .cacheOnly, .strict:
+            hasLoader
+        }
+    }
+
+    /// The entries that this peer drops if it may have missed invalidations, or `nil` if it keeps them all.
+    var dropScope: ByteStore.DropScope? {
+        if isReloadable {
+            return .allValues
+        }
+        // Values from the tier count as loaded, and without a loader they may be the last copies.
+        return failsClosed ? nil : .loadedValues
+    }
+}
