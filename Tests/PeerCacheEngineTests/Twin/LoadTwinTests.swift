@@ -44,7 +44,7 @@ import Testing
     }
 
     private static func makeOptions(isStrict: Bool, _ random: inout SplitMix64) -> CacheOptions {
-        var options = isStrict ? CacheOptions.strict : CacheOptions.reloadable().with(copies: random.pick([1, 2]))
+        var options = isStrict ? CacheOptions.strict : CacheOptions.reloadable().withoutTTL.with(copies: random.pick([1, 2]))
         options.absentFor = random.pick([.zero, Twins.lifetime])
         if !isStrict, random.below(2) == 0 {
             options.nearFor = .zero
