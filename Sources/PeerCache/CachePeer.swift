@@ -33,6 +33,8 @@ public final class CachePeer: Service, Sendable {
     /// The key type of each cache that the application has registered, by the cache's name.
     package let keyTypes = Lock<[String: any CacheKey.Type]>([:])
     let fieldWatch = FieldWatch()
+    /// Each refused name is logged only once, because an application may register it for every request.
+    let refusalLog = LogThrottle<String>()
     let refusedLoads = Lock(RefusedLoads())
     let makePeerID: @Sendable () -> PeerID
 

@@ -154,6 +154,7 @@ extension CachePeer {
         }
         if let failure = value.failure {
             engine.caches.recordError(failure)
+            logRefusal(of: name, failure)
         } else {
             value.step()
         }

@@ -60,6 +60,9 @@ extension CachePeer {
             }
             return engine.makeCache(definition)
         }
+        if let failure = cache.descriptor.failure, types.isDeclared {
+            logRefusal(of: cache.baseName, failure)
+        }
         guard isNew else { return cache }
         // The new cache does not send invalidations for the values that other peers have near-cached from the cache that it replaces.
         if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
@@ -77,6 +80,15 @@ extension CachePeer {
         engine.plugins.send(.cacheAdded(cache))
         updatePlacement(for: cache, types: types)
         return cache
+    }
+
+    /// Reports a registration that comes too late for the start to throw its error. Some of its calls, such as `invalidate`, cannot throw.
+    func logRefusal(of name: String, _ error: any Error) {
+        guard cluster.lifecycle.transport != nil, refusalLog.admits(name) else { return }
+        logger.error(
+            "Registration was refused; correct it as the error describes",
+            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(PeerCacheError.converting(error))"]
+        )
     }
 
     private func attachTierAndRegions(to definition: inout CacheDefinition, name: String, options: CacheOptions) {

@@ -188,7 +188,10 @@ package final class Invalidator: Sendable {
     }
 
     private var linkedInvalidators: [Invalidator] {
-        guard linkNode.isLinked, cache.failure == nil else { return [] }
+        guard cache.failure == nil else {
+            return links.reloadableNamesakes(of: cache).map(\.invalidator)
+        }
+        guard linkNode.isLinked else { return [] }
         return links.caches(linkedTo: cache).map(\.invalidator)
     }
 

@@ -72,6 +72,13 @@ package final class CacheLinks: Sendable {
         otherVersions(of: cache) + names(linkedTo: cache.baseName).flatMap(caches.versions)
     }
 
+    /// Returns the caches that an invalidation on a refused registration must reach, because its caller cannot be told of the refusal.
+    func reloadableNamesakes(of refused: CacheDescriptor) -> [UntypedCache] {
+        guard let valid = caches.ownCache(named: refused.baseName) else { return [] }
+        guard valid.descriptor.failure == nil, valid.descriptor.isReloadable, valid.descriptor.types == refused.types else { return [] }
+        return [valid] + self.caches(linkedTo: valid.descriptor)
+    }
+
     func otherVersions(of cache: CacheDescriptor) -> [UntypedCache] {
         caches.versions(of: cache.baseName).filter { $0.name != cache.name }
     }

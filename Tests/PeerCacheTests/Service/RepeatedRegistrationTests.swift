@@ -8,10 +8,12 @@ import Testing
 
 /// Tests a name that the application registers twice. The second call must get what it asks for, or an error.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct RepeatedRegistrationTests {
+    private let log = RecordedLog()
     private let peer: CachePeer
 
     init() throws {
-        peer = try CachePeer(configuration: testConfiguration())
+        let logger = log.logger
+        peer = try CachePeer(configuration: testConfiguration { $0.logger = logger })
     }
 
     private func users(ttl: Duration = .minutes(1)) -> Cache<Int, String> {
@@ -44,15 +46,19 @@ import Testing
         try await expectConflict(naming: "the loader from \(#fileID)") { _ = try await products.get(1) }
     }
 
-    @Test func conflictAfterTheStartLeavesTheFirstCacheWorking() async throws {
+    @Test func conflictAfterTheStartIsLoggedAndLosesNoInvalidation() async throws {
         let first = users()
         try await peer.start()
         try await first.expect(1, "user 1")
         let second = users(ttl: .minutes(2))
         try await expectError(.incompatibleCache) { _ = try await second.get(1) }
         #expect(second.peek(1) == nil)
+        #expect(log.lines.count { $0.hasPrefix("error Registration was refused") && $0.contains("(ttl)") } == 1)
+
+        await peer.cache("users", key: Int.self, value: Int.self, options: .reloadable()).invalidateAll()
+        #expect(first.peek(1) == "user 1", "a cache with other types has other values")
         await second.invalidate(1)
-        #expect(first.peek(1) == "user 1")
+        #expect(first.peek(1) == nil)
         try await users().expect(2, "user 2")
         await peer.stop()
     }
