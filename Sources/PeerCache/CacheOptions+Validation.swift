@@ -48,7 +48,7 @@ extension CacheOptions {
         case .lookup:
             let remedy =
                 "a cache without a loader must name its kind, so pass `.reloadable(ttl:)` if its values can be computed again, "
-                + "and otherwise `.cacheOnly()`"
+                + "and otherwise `.cacheOnly()`; if other code registers this cache, run that first"
             try check(false, "options", "missing", remedy)
         case .pages:
             try check(preset != .cacheOnly, "the preset", "cache-only", "pages can be generated again, so use `.reloadable(ttl:)`")
@@ -95,6 +95,9 @@ extension CacheOptions {
             try check(loadsOn == .caller, "loadsOn", ".owner", remedy)
         }
         try check(softTimeout == nil || staleFor > .zero, "softTimeout", "set", "it serves expired values, so set `staleFor` too")
+        if let softTimeout {
+            try check(softTimeout < loadTimeout, "softTimeout", softTimeout, "use less than `loadTimeout`, which ends the wait anyway")
+        }
         // Each page has its own time to live.
         let hasTTL = ttl != nil || purpose == .pages
         try check(ttlJitter == 0 || hasTTL, "ttlJitter", ttlJitter, "it shortens the cache's `ttl`, so set that too")
@@ -108,19 +111,21 @@ extension CacheOptions {
     }
 
     private func validateReplication(_ check: OptionCheck) throws(PeerCacheError) {
-        try check(1...Self.copiesMax ~= copies, "copies", copies, "use 1...\(Self.copiesMax)")
-        guard case .strict(let readFrom, let ackedBy) = preset else { return }
-        try check(copies > 1, "copies", copies, "a strict cache needs 2...\(Self.copiesMax)")
+        guard case .strict(let readFrom, let ackedBy) = preset else {
+            try check(1...Self.copiesMax ~= copies, "copies", copies, "use 1...\(Self.copiesMax)")
+            return
+        }
+        try check(2...Self.copiesMax ~= copies, "copies", copies, "a strict cache needs 2...\(Self.copiesMax)")
         try check(1...copies ~= readFrom, "readFrom", readFrom, "use 1...\(copies), because it cannot exceed `copies`")
         try check(1...copies ~= ackedBy, "ackedBy", ackedBy, "use 1...\(copies), because it cannot exceed `copies`")
         try check(
             readFrom + ackedBy > copies,
             "copies",
             copies,
-            "readFrom + ackedBy (\(readFrom) + \(ackedBy)) must exceed it, so pass all three to `.strict(copies:readFrom:ackedBy:)`"
+            "readFrom + ackedBy (\(readFrom) + \(ackedBy)) must exceed it, so raise them in `.strict(copies:readFrom:ackedBy:)`"
         )
         try check(tier != true, "tier", true, "a strict cache cannot use a tier, which could return stale values; use nil or false")
-        try check(acrossRegions != .values, "acrossRegions", ".values", "a strict cache sends nothing to other regions; use `.nothing`")
+        try check(acrossRegions != .values, "acrossRegions", ".values", "a strict cache sends nothing to other regions; remove the option")
     }
 
     private func validateStorage(_ check: OptionCheck) throws(PeerCacheError) {

@@ -144,6 +144,7 @@ import Testing
             ("audit", preset.with(audit: .every(.seconds(1)))),
             ("loadsOn", preset.with(loadsOn: .owner)),
             ("softTimeout", preset.with(softTimeout: .zero)),
+            ("softTimeout", preset.with(staleFor: .hours(1), softTimeout: .seconds(20))),
             ("ttlJitter", preset.withoutTTL.with(ttlJitter: 0.1)),
             ("nearSampling", preset.with(nearFor: .zero, nearSampling: 1)),
             ("sharesObjects", preset.with(nearFor: .zero, sharesObjects: true)),

@@ -51,7 +51,10 @@ extension CacheOptions {
         if name.utf8.count > CacheName.baseBytesMax {
             return "a cache with a version needs a name of at most \(CacheName.baseBytesMax) bytes"
         }
-        if preset == .cacheOnly || acrossRegions == .values {
+        if acrossRegions == .values {
+            return "other regions may run another version, so use nil, or set `acrossRegions` to .removals"
+        }
+        if preset == .cacheOnly {
             return "a new version would discard values that exist only in the cache; use nil, and make the new type decode the old values"
         }
         return nil

@@ -232,7 +232,8 @@ package final class CacheRegistry: Sendable {
         }
         let settings = existing.failure == nil ? differences(existing) : []
         guard !settings.isEmpty else { return nil }
-        return "with other settings (\(settings.joined(separator: ", "))). Give each cache its own name, or register it once and pass it on"
+        return
+            "with other settings (\(settings.joined(separator: ", "))). Give each cache or store its own `name`, or register it once and pass it on"
     }
 
     /// The strict caches that this peer knows with other options, and whose entries it only passes on from one voter to the next.

@@ -23,7 +23,7 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     package var version: String?
     private var origin = Origin.typed
 
-    package var description: String { "\(key) to \(value) by \(codec)" }
+    package var description: String { isUntyped ? "a store" : "\(key) to \(value) by \(codec)" }
 
     package init(key: String, value: String, codec: String, isVersioned: Bool, local: [ObjectIdentifier]) {
         self.key = key
