@@ -17,7 +17,7 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let addressUnavailable = Code(kind: .addressUnavailable)
         /// A key is longer than 1,024 bytes. Nothing changed.
         public static let keyTooLong = Code(kind: .keyTooLong)
-        /// A value exceeds the size limit. After a `set`, the previous value is gone. After an `update`, it is unchanged.
+        /// A value exceeds the size limit. Nothing changed, except that a `set` removes a previous value that is reloadable.
         public static let valueTooLarge = Code(kind: .valueTooLarge)
         /// The cache's name is registered with a different key type, value type or codec, here or on the key's owner. Alternatively, a peer
         /// runs an earlier version of PeerCache that lacks the operation. Nothing changed.

@@ -285,7 +285,28 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func oversizedSetRemovesThePreviousValue() async throws {
+    /// The second peer has the lower limit, so a value is refused either by the caller or by the key's owner.
+    @Test(arguments: [2_000, 20_000]) func oversizedSetKeepsACacheOnlyValue(byteCount: Int) async throws {
+        let long = String(repeating: "x", count: byteCount)
+        let limits = Lock([1_000, 10_000])
+        try await withCluster(of: 2, configure: { $0.limits.valueBytesMax = limits.withLock { $0.removeLast() } }) { peers in
+            let caches = peers.map { $0.cache("drafts", key: Int.self, value: String.self, options: .cacheOnly()) }
+            let stores = peers.map { CodableStore($0, options: .cacheOnly()) }
+            let owned = (0..<40).filter { peers[1].cluster.routing.isOwned(caches[1].untyped.descriptor.hash($0.keyBytes)) }
+            try #require(!owned.isEmpty)
+            for key in owned {
+                try await caches[0].set(key, "old")
+                try await expectError(.valueTooLarge) { try await caches[0].set(key, long) }
+                try await expectError(.valueTooLarge) { try await caches[0].setMany([key: long]) }
+                try await caches[1].expect(key, "old")
+            }
+            try await stores[1].set("draft", "old")
+            try await expectError(.valueTooLarge) { try await stores[1].set("draft", long) }
+            #expect(try await stores[0].get("draft") == "old")
+        }
+    }
+
+    @Test func oversizedSetRemovesAReloadableValue() async throws {
         let long = String(repeating: "x", count: 2_000)
         try await withCluster(of: 2, configure: { $0.limits.valueBytesMax = 1_000 }) { peers in
             let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self, options: .reloadable()) }

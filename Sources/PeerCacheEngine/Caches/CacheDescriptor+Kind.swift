@@ -44,6 +44,9 @@ extension CacheDescriptor {
         }
     }
 
+    /// Whether a write that is refused as too large removes the key, because a miss is then better than the outdated value.
+    var removesValueOnOversizedWrite: Bool { isReloadable || kind == .bestEffort }
+
     /// The entries that this peer drops if it may have missed invalidations, or `nil` if it keeps them all.
     var dropScope: ByteStore.DropScope? {
         if isReloadable {

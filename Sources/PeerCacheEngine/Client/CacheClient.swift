@@ -122,7 +122,7 @@ package final class CacheClient: Sendable {
         return try await fencedReader.sharedOutcome(key, intent: intent)
     }
 
-    /// Writes a value. If the value is too large, this removes the key and then throws, so that reads do not return the old value.
+    /// Writes a value. If the value is too large, this throws. See ``CacheDescriptor/removesValueOnOversizedWrite``.
     package func set(
         _ value: ByteBuffer,
         ttl: Duration?,
@@ -140,7 +140,7 @@ package final class CacheClient: Sendable {
                 pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
                 return written
             }
-        } catch let error as any CodedError where error.kind == .valueTooLarge {
+        } catch let error as any CodedError where error.kind == .valueTooLarge && cache.removesValueOnOversizedWrite {
             _ = try await Deadline.limit(to: deadline) {
                 try await removeInstead(of: value, key, waiting: policy)
             }
