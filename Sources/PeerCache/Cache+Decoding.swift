@@ -17,14 +17,27 @@ extension Cache {
         }
     }
 
-    /// Decodes the result of a read that never loads. A value that cannot be decoded counts as a miss.
-    func decodeWithoutReload(_ found: FoundValue?, of key: HashedKey) -> Value? {
+    /// Decodes the result of a read that never loads. A value that cannot be decoded counts as a miss, unless it is cache-only.
+    func decodeWithoutReload(_ found: FoundValue?, of key: HashedKey) throws -> Value? {
         guard let found else { return nil }
         guard let value = decode(found.bytes) else {
+            try checkMayIgnore(undecodable: found)
             untyped.client.recordUndecodableMiss(key)
             return nil
         }
         return value
+    }
+
+    /// Throws in a cache-only cache. A caller that took the value for missing would overwrite what another release can still read.
+    func checkMayIgnore(undecodable found: FoundValue) throws {
+        guard untyped.descriptor.kind == .cacheOnly else { return }
+        // A loader that catches the error must not share what it builds without this input.
+        untyped.inputs.activeRecorder?.distrust()
+        do {
+            _ = try codec.decode(found.bytes)
+        } catch {
+            throw PeerCacheError.decodingFailed(as: Value.self, in: name, underlying: error)
+        }
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode a stored value.
@@ -78,5 +91,14 @@ extension Cache {
             untyped.nearCache.copiedObjectsLog.note(Value.self, in: untyped.baseName, to: untyped.cluster.logger)
         }
         untyped.nearCache.keepNear(object, of: found, for: key, bytes: byteCount + found.tags.bytes.count, token: token, isWrite: isWrite)
+    }
+}
+
+extension PeerCacheError {
+    static func decodingFailed(as type: Any.Type, in cache: String, underlying: any Error) -> PeerCacheError {
+        let message =
+            "Cache \"\(cache)\": a cache-only value cannot be decoded as \(type), and remains stored. "
+            + "Make the type decode the values of other releases, or remove the key."
+        return PeerCacheError(.decodingFailed, message, underlying: underlying)
     }
 }

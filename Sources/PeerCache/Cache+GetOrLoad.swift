@@ -109,6 +109,7 @@ extension Cache {
                     reader?.endRead(of: key.hash, in: untyped.inputs, found)
                     return value
                 }
+                try checkMayIgnore(undecodable: found)
                 guard attempt == 0, found.isReplaceable else {
                     // The closure runs without a lease, so its result is not ordered with the key's writes.
                     reader?.distrust()

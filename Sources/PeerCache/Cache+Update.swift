@@ -13,8 +13,8 @@ extension Cache {
     /// updates. No update is lost while the owner is running or during a handoff. If the owner crashes, the most recent updates can be
     /// lost. In a cache-only cache, updates are lost only if two peers crash.
     ///
-    /// If the stored value cannot be decoded, `change` receives nil. In a cache without a loader, the stored value then remains unless
-    /// `change` assigns a new one. Use ``remove(_:)`` to remove it.
+    /// If the stored value cannot be decoded, a cache-only cache throws `.decodingFailed`. In any other cache, `change` receives nil.
+    /// Without a loader, the stored value then remains unless `change` assigns a new one. Use ``remove(_:)`` to remove it.
     ///
     /// - Parameters:
     ///   - key: The key to update.
@@ -31,7 +31,7 @@ extension Cache {
         let deadline = untyped.cluster.makeDeadline().time
         var lastAction = UpdateAction.keep
         let result = try await self.change(hashedKey.bytes) { found in
-            var value = decodeWithoutReload(found, of: hashedKey)
+            var value = try decodeWithoutReload(found, of: hashedKey)
             // The closure sees nil for an undecodable value. Leaving that nil in place must not remove a value that cannot be reloaded.
             let isRemovable = value != nil || (found != nil && untyped.descriptor.hasLoader)
             let result = try change(&value)
@@ -84,7 +84,7 @@ extension Cache {
         let newTTL = ttl ?? untyped.descriptor.options.ttl
         let hashedKey = untyped.descriptor.key(key.keyBytes)
         return try await change(hashedKey.bytes) { found in
-            guard let found, let value = decodeWithoutReload(found, of: hashedKey) else {
+            guard let found, let value = try decodeWithoutReload(found, of: hashedKey) else {
                 return (.keep, nil)
             }
             if SlidingExpiry.isCurrent(remaining: found.ttl?.duration, target: newTTL) {

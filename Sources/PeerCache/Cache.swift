@@ -30,7 +30,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// - Throws: The error of this process's loader. If this process has none, or the cache loads on the owner, `.loadFailed` describes the
     ///   error. Throws `.encodingFailed` if the loaded value cannot be encoded, and `.notRunning` if the peer does not start within the
     ///   request timeout. Also `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`,
-    ///   `.peerUnreachable`, `.shuttingDown` and `CancellationError`. A strict cache without a loader can also throw `.quorumUnavailable`.
+    ///   `.peerUnreachable`, `.shuttingDown` and `CancellationError`. A strict cache without a loader can also throw `.quorumUnavailable`,
+    ///   and a cache-only cache `.decodingFailed`.
     @inlinable
     public func get(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) {
@@ -46,7 +47,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// entry to it. On a near-cache miss, it asks the key's owner, or the voters in a strict cache.
     ///
     /// - Throws: `.keyTooLong`, `.overloaded`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`, `.notRunning`,
-    ///   `.shuttingDown` or `CancellationError`. Strict caches can also throw `.quorumUnavailable`.
+    ///   `.shuttingDown` or `CancellationError`. Strict caches can also throw `.quorumUnavailable`, and cache-only ones
+    ///   `.decodingFailed`.
     @inlinable
     public func getIfPresent(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) {
@@ -264,7 +266,7 @@ extension Cache {
         guard let found else { return nil }
         let fence = untyped.fences.invalidationFence(for: key)
         guard !untyped.fences.isInvalidated(found, of: key, by: fence) else { return nil }
-        return decodeWithoutReload(found, of: key)
+        return try? decodeWithoutReload(found, of: key)
     }
 
     /// Whether ``peek(_:)`` may return the value in this peer's store.
@@ -302,7 +304,7 @@ extension Cache {
             let deadline = try await untyped.preconditions.prepare(bytes)
             let key = untyped.descriptor.key(bytes)
             let found = try await Deadline.limit(to: deadline) { try await untyped.client.readStored(key) }
-            return decodeWithoutReload(found, of: key)
+            return try decodeWithoutReload(found, of: key)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -321,6 +323,7 @@ extension Cache {
         if let value = value(of: found, key, token: token) {
             return value
         }
+        try checkMayIgnore(undecodable: found)
         guard untyped.descriptor.hasLoader else {
             untyped.client.recordUndecodableMiss(key)
             return nil

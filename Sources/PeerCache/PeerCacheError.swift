@@ -28,6 +28,8 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let loadTimedOut = Code(kind: .loadTimedOut)
         /// The codec could not encode a value. Nothing was stored.
         public static let encodingFailed = Code(kind: .encodingFailed)
+        /// The codec could not decode a cache-only value, which remains stored.
+        public static let decodingFailed = Code(kind: .decodingFailed)
         /// A queue was full and nothing was changed. Retry after a pause.
         public static let overloaded = Code(kind: .overloaded)
         /// A write may or may not take effect. Either the response was lost, or too few voters stored the write in a strict cache.

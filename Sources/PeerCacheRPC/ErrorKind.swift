@@ -17,6 +17,7 @@ package enum ErrorKind: Int, CaseIterable, Sendable {
     case duplicateIdentity
     case shuttingDown
     case ambiguousKeys
+    case decodingFailed
 
     /// The kinds of error that cache operations can throw. Only `run()` throws the other kinds.
     package static let operationErrors = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }

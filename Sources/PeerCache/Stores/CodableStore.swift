@@ -26,9 +26,11 @@ public struct CodableStore: Sendable {
         cache = ByteCache(peer, name, options: options ?? .reloadableWithoutTTL)
     }
 
-    /// Returns the value of a key, or nil if it is missing, has expired or cannot be decoded as `type`.
+    /// Returns the value of a key, or nil if it is missing or has expired.
+    ///
+    /// A value that cannot be decoded as `type` counts as missing, except that a cache-only store throws `.decodingFailed`.
     public func get<Value: Decodable>(_ key: String, as type: Value.Type = Value.self) async throws -> Value? {
-        try await entry(key)?.decodeIfPossible(as: type)
+        try await entry(key)?.decodeLikeACache(as: type)
     }
 
     /// Returns the undecoded value of a key and its remaining time to live, or nil if the value is missing or has expired.
@@ -83,7 +85,7 @@ extension CodableStore {
         as type: Value.Type = Value.self,
         on eventLoop: any EventLoop
     ) -> EventLoopFuture<Value?> {
-        eventLoop.makeFutureWithTask { try await entry(key) }.map { $0?.decodeIfPossible(as: type) }
+        eventLoop.makeFutureWithTask { try await entry(key) }.flatMapThrowing { try $0?.decodeLikeACache(as: type) }
     }
 
     /// Writes a value like ``set(_:_:ttl:)``. The value is encoded before this method returns.

@@ -29,7 +29,18 @@ public struct StoredJSON: Sendable {
         }
     }
 
-    /// Decodes the value. Like a typed cache, this treats a value that cannot be decoded as missing.
+    /// Decodes the value like a typed cache, which treats one that cannot be decoded as missing, unless it is cache-only.
+    func decodeLikeACache<Value: Decodable>(as type: Value.Type) throws -> Value? {
+        do {
+            return try decode(as: type)
+        } catch {
+            let descriptor = cache.cache.descriptor
+            guard descriptor.kind == .cacheOnly else { return nil }
+            throw PeerCacheError.decodingFailed(as: type, in: descriptor.baseName, underlying: error)
+        }
+    }
+
+    /// Decodes a session. One that cannot be decoded counts as missing, so that its user can log in again.
     func decodeIfPossible<Value: Decodable>(as type: Value.Type) -> Value? {
         try? decode(as: type)
     }

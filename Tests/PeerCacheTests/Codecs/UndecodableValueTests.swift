@@ -30,7 +30,7 @@ import Testing
 
     /// With a `readFrom` of 2, the cache is strict.
     private static func options(readFrom: Int) -> CacheOptions {
-        (readFrom == 2 ? CacheOptions.strict : .cacheOnly()).with(nearFor: .zero)
+        (readFrom == 2 ? CacheOptions.strict : .reloadable()).with(copies: 3, nearFor: .zero)
     }
 
     /// Writes to every replica without suspending, so that a codec can place the write between a read and its reload.
@@ -57,6 +57,52 @@ import Testing
                 try await new[1].expect(key, "team")
             }
         }
+    }
+
+    @Test(arguments: [false, true]) func cacheOnlyValueThrowsAndStays(hasLoader: Bool) async throws {
+        try await withCluster(of: 2) { peers in
+            var loader: (@Sendable (Int) async throws -> String?)?
+            if hasLoader {
+                loader = { _ in "free" }
+            }
+            let old = peers[0].cache(
+                "plans",
+                key: Int.self,
+                value: String.self,
+                codec: Self.oldCodec(),
+                options: .cacheOnly(),
+                loader: loader
+            )
+            let new = peers[1].cache("plans", key: Int.self, value: String.self, options: .cacheOnly(), loader: loader)
+            for key in Self.keys {
+                try await new.set(key, "team")
+                let error = try await expectError(.decodingFailed) { _ = try await old.get(key) }
+                #expect(error?.underlying is UnknownPlan)
+                try await expectError(.decodingFailed) { _ = try await old.getIfPresent(key) }
+                try await expectError(.decodingFailed) { _ = try await old.getMany([key]) }
+                try await expectError(.decodingFailed) { _ = try await old.getOrLoad(key) { "free" } }
+                try await expectError(.decodingFailed) { try await old.update(key) { $0 = "free" } }
+                try await expectError(.decodingFailed) { try await old.touch(key, ttl: .seconds(1)) }
+                #expect(old.peek(key) == nil)
+                try await new.expect(key, "team")
+
+                try await old.set(key, "free")
+                try await old.expect(key, "free")
+            }
+        }
+    }
+
+    @Test func cacheOnlyStoreThrowsWhereAReloadableOneMisses() async throws {
+        let peer = try CachePeer.alone()
+        let codes = CodableStore(peer, name: "codes", options: .cacheOnly())
+        let fragments = CodableStore(peer)
+        for store in [codes, fragments] {
+            try await store.set("key", "text")
+        }
+        try await expectError(.decodingFailed) { _ = try await codes.get("key", as: Int.self) }
+        #expect(try await codes.get("key") == "text")
+        #expect(try await fragments.get("key", as: Int.self) == nil)
+        withExtendedLifetime(peer) {}
     }
 
     @Test func updateKeepsTheValueUnlessItAssignsOne() async throws {

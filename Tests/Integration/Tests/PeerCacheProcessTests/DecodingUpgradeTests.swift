@@ -16,7 +16,7 @@ struct DecodingUpgradeTests {
                 }
                 let key = try await cluster.key(in: "kept", ownedBy: owner)
                 #expect(await released.execute("set \(key) retired") == ["ok"])
-                #expect(await current.execute("get \(key)") == ["miss"], "at \(owner.name)")
+                #expect(await current.execute("get \(key)") == ["failed", "decodingFailed"], "at \(owner.name)")
                 #expect(await released.execute("get \(key)") == ["ok", "retired"], "at \(owner.name)")
             }
         }
