@@ -26,6 +26,8 @@ final class LocalCounts: Sendable {
 
     private struct Entry {
         let window: RateWindow
+        /// How much later than `window` the owner's window may end, because its answer took that long.
+        let uncertainty: TimeSpan
         /// The monotonic time from which a denial must be rechecked.
         let recheckAt: MonotonicTime
         /// The value of `State.keysAdded` from which a denial must be rechecked.
@@ -47,9 +49,10 @@ final class LocalCounts: Sendable {
             keysAdded >= entry.recheckAtKeysAdded || ClusterClock.monotonicNow >= entry.recheckAt
         }
 
-        mutating func store(_ window: RateWindow, for keyHash: UInt64) {
+        mutating func store(_ window: RateWindow, uncertainty: TimeSpan = .zero, for keyHash: UInt64) {
             let recheckAt = ClusterClock.monotonicNow + LocalCounts.recheckInterval
-            let entry = Entry(window: window, recheckAt: recheckAt, recheckAtKeysAdded: keysAdded + LocalCounts.recheckAfterKeys)
+            let recheckAtKeysAdded = keysAdded + LocalCounts.recheckAfterKeys
+            let entry = Entry(window: window, uncertainty: uncertainty, recheckAt: recheckAt, recheckAtKeysAdded: recheckAtKeysAdded)
             let previous = recent.updateValue(entry, forKey: keyHash)
             if previous == nil {
                 keysAdded += 1
@@ -85,7 +88,9 @@ final class LocalCounts: Sendable {
             if let entry, state.isRecheckDue(entry) {
                 return .askOwner(lastSeen: lastSeen)
             }
-            return .denied(answer)
+            // A client that waits this long must find the owner's window over.
+            let timeLeft = answer.timeLeft + (entry?.uncertainty ?? .zero)
+            return .denied(RateLimitAnswer(isAllowed: false, count: answer.count, timeLeft: min(timeLeft, request.period)))
         }
     }
 
@@ -103,9 +108,9 @@ final class LocalCounts: Sendable {
     /// Remembers the owner's answer.
     /// - Parameter askedAt: The time at which the request began. Measuring from then ensures that the local window never outlasts the
     ///   owner's window.
-    func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, keyHash: UInt64, askedAt: WallTime) {
+    func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, keyHash: UInt64, askedAt: WallTime, answeredAt: WallTime) {
         let end = askedAt + answer.timeLeft
         let window = RateWindow(start: end - request.period, count: answer.count)
-        state.withLock { $0.store(window, for: keyHash) }
+        state.withLock { $0.store(window, uncertainty: max(.zero, answeredAt - askedAt), for: keyHash) }
     }
 }

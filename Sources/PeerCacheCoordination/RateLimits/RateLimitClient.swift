@@ -37,7 +37,7 @@ struct RateLimitClient: Sendable {
         let key = cache.descriptor.key(keyBytes)
         do {
             let answer = try await askIgnoringCancellation(key, request)
-            local.record(answer, to: request, keyHash: keyHash, askedAt: now)
+            local.record(answer, to: request, keyHash: keyHash, askedAt: now, answeredAt: cluster.time)
             return answer
         } catch {
             logFailure(error)

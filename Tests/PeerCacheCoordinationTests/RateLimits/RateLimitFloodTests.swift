@@ -55,6 +55,23 @@ import Testing
         }
     }
 
+    /// The request waits 300 ms in a burst, so the owner opens its window that much later than the caller has asked.
+    @Test func repeatedDenialLastsUntilTheOwnersWindowHasEnded() {
+        let local = LocalCounts()
+        let request = RateLimitRequest(limit: 1, period: .milliseconds(1000), cost: 1)
+        var ownersWindow = RateWindow()
+        let answer = ownersWindow.take(request, now: WallTime(milliseconds: 10_300))
+        local.record(answer, to: request, keyHash: 1, askedAt: WallTime(milliseconds: 10_000), answeredAt: WallTime(milliseconds: 10_310))
+
+        let now = WallTime(milliseconds: 10_320)
+        guard case .denied(let denial) = local.lookUp(request, keyHash: 1, now: now) else {
+            Issue.record("The denial was not repeated locally.")
+            return
+        }
+        #expect(denial.timeLeft <= request.period)
+        #expect(ownersWindow.take(request, now: now + denial.timeLeft).isAllowed)
+    }
+
     @Test func callerWhoseClockIsAheadDoesNotRestoreAnEndedWindow() {
         let local = LocalCounts()
         var request = RateLimitRequest(limit: 1, period: .milliseconds(1000), cost: 1)
