@@ -156,7 +156,7 @@ import PeerCacheTestTraits
         expectProblem(["peers": "127.0.0.1:7600", "dns": "cache:7600"], "use only one of them")
         expectProblem(["dns": "cache"], "NAME:PORT")
         expectProblem(["role": "proxy"], "--peers", "--dns")
-        expectProblem(["role": "master"], "peer or proxy")
+        expectProblem(["role": "master"], "peer, observer or proxy")
         expectProblem(["admin": "0.0.0.0:7601"], "--admin-token-file")
         expectProblem(["minimumPeers": "0"], "from 1 to 65535")
         let peer = try CachePeer(configuration: try configuration([:]))

@@ -83,7 +83,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [
         ("memory", "1.5", "expected a size with a unit, for example 128MB or 2GB"), ("bind", "7600", "expected HOST:PORT"),
-        ("minimumPeers", "0", "expected a number from 1 to 65535"), ("role", "master", "expected peer or proxy"),
+        ("minimumPeers", "0", "expected a number from 1 to 65535"), ("role", "master", "expected peer, observer or proxy"),
         ("peers", "a", "expected HOST:PORT,HOST:PORT"), ("secretFile", "/no/such/file", "the file cannot be read"),
     ])
     func invalidSettingErrorSuggestsARemedy(name: String, value: String, advice: String) throws {

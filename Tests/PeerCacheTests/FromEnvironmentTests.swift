@@ -29,6 +29,10 @@ import Testing
         return error.message
     }
 
+    @Test(arguments: ["observer", "Observer", "proxy"]) func observerRoleHasTheManualsNameToo(role: String) throws {
+        #expect(try read(["DNS": "shop.internal:7600", "SECRET": Self.secret, "ROLE": role]).role == .observer)
+    }
+
     private func expectOneCluster(_ configurations: [CachePeerConfiguration]) async throws {
         let peers = try configurations.map { try CachePeer(configuration: $0) }
         let caches = peers.map { $0.cache("numbers", key: Int.self, value: Int.self, options: .reloadable()) }

@@ -73,10 +73,10 @@ extension Settings {
             switch text("role")?.lowercased() {
             case nil, "peer":
                 return .peer
-            case "proxy":
+            case "observer", "proxy":
                 return .observer
             default:
-                throw invalidValueError("role", "expected peer or proxy")
+                throw invalidValueError("role", "expected peer, observer or proxy")
             }
         }
     }
