@@ -155,7 +155,7 @@ extension Tier {
             typeFingerprint: cache.descriptor.typeFingerprint,
             datasetHash: datasetHash
         )
-        let lifetime = min(found.ttl?.duration ?? keepFor, keepFor)
+        let lifetime = found.ttl?.duration ?? keepFor
         return (key: key, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
 

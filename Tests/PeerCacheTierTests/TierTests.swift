@@ -122,6 +122,24 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func keepForLimitsOnlyValuesWithoutALifetime() async throws {
+        let memory = MemoryTierStore()
+        func withCarts(_ body: (Cache<Int, String>) async throws -> Void) async throws {
+            try await withCluster(of: 1, configure: { $0.tier = .store(memory, keepFor: .minutes(1)) }) { peers in
+                try await body(peers[0].cache("carts", key: Int.self, value: String.self, options: .cacheOnly()))
+            }
+        }
+        try await withCarts { carts in
+            try await carts.set(1, "kept", ttl: .hours(30 * 24))
+            try await carts.set(2, "forgotten")
+        }
+        try await ClusterClock.sleep(for: .hours(1))
+        try await withCarts { carts in
+            try await carts.expect(1, "kept")
+            try await carts.expect(2, nil)
+        }
+    }
+
     @Test func undecodableValueIsReplacedInTheTierOnlyByALoad() async throws {
         struct UnknownPlan: Error {}
         var oldCodec = ValueCodec<String>.utf8
