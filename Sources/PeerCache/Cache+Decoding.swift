@@ -33,11 +33,13 @@ extension Cache {
         guard untyped.descriptor.kind == .cacheOnly else { return }
         // A loader that catches the error must not share what it builds without this input.
         untyped.inputs.activeRecorder?.distrust()
+        var cause: (any Error)?
         do {
             _ = try codec.decode(found.bytes)
         } catch {
-            throw PeerCacheError.decodingFailed(as: Value.self, in: name, underlying: error)
+            cause = error
         }
+        throw PeerCacheError.decodingFailed(as: Value.self, in: untyped.descriptor, cause: cause)
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode a stored value.
@@ -95,10 +97,11 @@ extension Cache {
 }
 
 extension PeerCacheError {
-    static func decodingFailed(as type: Any.Type, in cache: String, underlying: any Error) -> PeerCacheError {
+    static func decodingFailed(as type: Any.Type, in cache: CacheDescriptor, cause: (any Error)?) -> PeerCacheError {
         let message =
-            "Cache \"\(cache)\": a cache-only value cannot be decoded as \(type), and remains stored. "
+            "Cache \"\(cache.baseName)\": a cache-only value cannot be decoded as \(type), and remains stored. "
             + "Make the type decode the values of other releases, or remove the key."
-        return PeerCacheError(.decodingFailed, message, underlying: underlying)
+        // A decoder's message can quote the value, and frameworks log errors.
+        return PeerCacheError(.decodingFailed, message, underlying: cache.keysAreSecret ? nil : cause)
     }
 }

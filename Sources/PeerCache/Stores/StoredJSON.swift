@@ -36,7 +36,7 @@ public struct StoredJSON: Sendable {
         } catch {
             let descriptor = cache.cache.descriptor
             guard descriptor.kind == .cacheOnly else { return nil }
-            throw PeerCacheError.decodingFailed(as: type, in: descriptor.baseName, underlying: error)
+            throw PeerCacheError.decodingFailed(as: type, in: descriptor, cause: error)
         }
     }
 

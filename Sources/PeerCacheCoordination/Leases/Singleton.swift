@@ -199,7 +199,13 @@ public struct Singleton: Service, Sendable {
     private func poll(_ watcher: inout LeaseWatcher) async throws -> Bool {
         // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
         // begin before the cluster has replaced that owner.
-        let record = try await records.get(name)
+        let record: LeaseRecord?
+        do {
+            record = try await records.get(name)
+        } catch let error as PeerCacheError where error.code == .decodingFailed {
+            // The record never expires, so it would otherwise stop the work forever.
+            record = nil
+        }
         if watcher.mayHaveSurvivor == nil {
             let recently = peer.engine.replicator.lease.isolationTimeout + Self.survivorMargin
             watcher.mayHaveSurvivor = !settings.requiresMajority && cluster.hasLostMember(within: recently)

@@ -1,4 +1,3 @@
-import PeerCacheEngine
 import PeerCacheTestTraits
 import PeerCacheTesting
 import ServiceLifecycle
@@ -6,6 +5,7 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheCoordination
+@testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 
 /// Runs a singleton on several peers, and records an issue if two runs overlap or a token does not increase.
@@ -103,6 +103,18 @@ private func name(ownedBy peer: CachePeer) throws -> String {
         #expect(!job.runs[0].lease.isHeld)
         #expect(peer.metric("singleton_running", "job") == 0)
         #expect(peer.metric("singleton_starts_total", "job") == 1)
+    }
+
+    @Test func undecodableRecordDoesNotStopTheWork() async throws {
+        let peer = try CachePeer.alone()
+        let records = peer.leaseCache("peercache.singletons").untyped
+        let garbage = try ValueCodec<Int>.json.encode(1)
+        _ = try await records.client.set(garbage, ttl: nil, under: records.descriptor.key(Array("job".utf8)))
+        let job = Job()
+        try await job.run(on: [peer]) { _ in
+            #expect(job.runs.count == 1)
+            #expect(records.statistics.counters.value(.decodeFailures) > 0)
+        }
     }
 
     @Test func manualClockSkipsTheWaitOnlyAfterTheHolderIsGone() async throws {

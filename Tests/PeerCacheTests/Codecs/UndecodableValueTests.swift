@@ -92,6 +92,18 @@ import Testing
         }
     }
 
+    @Test func errorOfASecretCacheDoesNotQuoteTheValue() async throws {
+        enum Role: String, Codable {
+            case admin
+        }
+        let peer = try CachePeer.alone()
+        let tokens = CodableStore(peer, options: .sessions(ttl: .hours(1)))
+        try await tokens.set("key", "8d1f0c3a")
+        let error = try #require(try await expectError(.decodingFailed) { _ = try await tokens.get("key", as: Role.self) })
+        #expect(!"\(error)".contains("8d1f0c3a"))
+        withExtendedLifetime(peer) {}
+    }
+
     @Test func cacheOnlyStoreThrowsWhereAReloadableOneMisses() async throws {
         let peer = try CachePeer.alone()
         let codes = CodableStore(peer, name: "codes", options: .cacheOnly())
