@@ -20,7 +20,7 @@ struct Stop: Codable, Sendable {
 /// Caches of ``Stop``, which differ in how they handle a new release. A key has the form `CACHE-N`.
 ///
 /// - `numbered` has no version at first, and version 2 in the next release.
-/// - `strict` is like `numbered`, but uses quorums.
+/// - `voted` is like `numbered`, but strict.
 /// - `built` follows the executable.
 /// - `forgotten` never has a version.
 /// - `visits` is cache-only.
@@ -50,10 +50,10 @@ struct ReleaseCaches: Sendable {
         var caches = ["forgotten": register("forgotten", plain)]
         #if NEXT_RELEASE
         caches["numbered"] = register("numbered", plain, version: 2)
-        caches["strict"] = register("strict", .strict, version: 2)
+        caches["voted"] = register("voted", .strict, version: 2)
         #else
         caches["numbered"] = register("numbered", plain)
-        caches["strict"] = register("strict", .strict)
+        caches["voted"] = register("voted", .strict)
         #endif
         caches["built"] = register("built", plain, version: .build)
         caches["visits"] = peer.cache("visits", key: String.self, value: Stop.self, options: .cacheOnly())

@@ -55,7 +55,7 @@ import Testing
     }
 
     @Test func releasesKeepTheirOwnValuesThroughACanaryADeployAndARollback() async throws {
-        let versioned = ["numbered", "built", "strict"]
+        let versioned = ["numbered", "built", "voted"]
         let caches = versioned + ["forgotten"]
         try await UpgradeCluster.run([.current, .current, .current], scenario: .releases) { cluster in
             func expectVisits() async {
@@ -90,7 +90,7 @@ import Testing
             try await cluster.stop(oldMembers[2])
             await expectRow("canary", in: caches, cluster)
             for cache in versioned {
-                let copies = cache == "strict" ? 3 : 2
+                let copies = cache == "voted" ? 3 : 2
                 try await eventually("only the copies of one version remain") {
                     try await counts(of: cache, in: cluster.members).entries <= copies * Self.keyCount
                 }
