@@ -235,7 +235,8 @@ extension Cache {
             // Do the whole lookup inside the closure, because a custom key type may call the closure twice or not at all.
             key.withKeyBytes { bytes in
                 guard let hit = near.enter(bytes) else { return nil }
-                guard !hit.isEncoded else { return decodeAndLeave(hit) }
+                let isEncoded = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.isEncoded }
+                guard !isEncoded else { return decodeAndLeave(hit) }
                 // The cast is safe because every other entry of this cache is a `NearBox<Value>`. Do not retain the box.
                 let value = Unmanaged<NearBox<Value>>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.value }
                 near.leave(hit)

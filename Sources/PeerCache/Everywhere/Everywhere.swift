@@ -20,7 +20,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
             let hit = reader.enter()
             // The box always has this type, because `EverywhereValues.value(named:with:make:)` checks it.
             let box = Unmanaged<EverywhereBox<Value>>.fromOpaque(hit.object)
-            guard box._withUnsafeGuaranteedRef({ $0.makeCopy == nil }) else {
+            guard box._withUnsafeGuaranteedRef({ $0.isShared }) else {
                 yield copyAndLeave(hit)
                 return
             }

@@ -1,11 +1,14 @@
 /// The object from which the readers of an ``Everywhere`` get its value.
 @usableFromInline
 final class EverywhereBox<Value: Sendable>: Sendable {
+    /// Whether the readers may share ``value``. This is stored, because comparing `makeCopy` with nil retains the closure.
+    @usableFromInline let isShared: Bool
     @usableFromInline let value: Value
-    /// Decodes the value again. This is nil if the readers may share ``value``.
-    @usableFromInline let makeCopy: (@Sendable () -> Value?)?
+    /// Decodes the value again.
+    private let makeCopy: (@Sendable () -> Value?)?
 
     init(_ value: Value, makeCopy: (@Sendable () -> Value?)? = nil) {
+        isShared = makeCopy == nil
         self.value = value
         self.makeCopy = makeCopy
     }

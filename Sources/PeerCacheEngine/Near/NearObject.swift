@@ -2,9 +2,12 @@
 @usableFromInline
 package class NearObject: @unchecked Sendable {  // unchecked: it is immutable, and so are its subclasses
     package final let tags: NearTags?
+    /// Whether this is an ``EncodedNearBox``. Every hit asks, and comparing the types would take longer.
+    @usableFromInline package final let isEncoded: Bool
 
-    init(tags: NearTags?) {
+    init(tags: NearTags?, isEncoded: Bool) {
         self.tags = tags
+        self.isEncoded = isEncoded
     }
 }
 
@@ -15,7 +18,7 @@ package final class NearBox<Value: Sendable>: NearObject, @unchecked Sendable { 
 
     package init(_ value: Value, tags: NearTags? = nil) {
         self.value = value
-        super.init(tags: tags)
+        super.init(tags: tags, isEncoded: false)
     }
 }
 
@@ -26,6 +29,6 @@ package final class EncodedNearBox: NearObject, @unchecked Sendable {  // unchec
 
     package init(_ bytes: ByteBuffer, tags: NearTags?) {
         self.bytes = bytes
-        super.init(tags: tags)
+        super.init(tags: tags, isEncoded: true)
     }
 }

@@ -41,8 +41,6 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     package struct Hit {
         @usableFromInline package let object: UnsafeRawPointer
         fileprivate let readerSlot: NearReaders.ReaderSlot?
-        /// Whether the object is an ``EncodedNearBox``.
-        @usableFromInline package let isEncoded: Bool
     }
 
     /// Returns the key's near-cache entry, or `nil` on a miss. Copy the value and call ``leave(_:)`` immediately, without suspending or
@@ -57,10 +55,8 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         let now = ClusterClock.coarseNow
         let hash = HashSecret.hash(key, secretAt: secret)
         guard let entry = store._withUnsafeGuaranteedRef({ $0.enter(hash: hash, cache: cache, key: key) }) else { return nil }
-        let object = Unmanaged<NearObject>.fromOpaque(entry.object)
-        let isEncoded = object._withUnsafeGuaranteedRef { type(of: $0) == EncodedNearBox.self }
-        let hit = Hit(object: entry.object, readerSlot: entry.readerSlot, isEncoded: isEncoded)
-        let hasRemovedTag = object._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
+        let hit = Hit(object: entry.object, readerSlot: entry.readerSlot)
+        let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
         if hasRemovedTag {
             leave(hit)
             return nil
