@@ -19,26 +19,30 @@ public struct Everywhere<Value: Sendable>: Sendable {
         _read {
             let hit = reader.enter()
             // The box always has this type, because `EverywhereValues.value(named:with:make:)` checks it.
-            let box = Unmanaged<EverywhereBox<Value>>.fromOpaque(hit.object)
-            guard box._withUnsafeGuaranteedRef({ $0.isShared }) else {
-                yield copyAndLeave(hit)
-                return
-            }
+            let pinned = Unmanaged<EverywhereBox<Value>>.fromOpaque(hit.object)
+            let isShared = pinned._withUnsafeGuaranteedRef { $0.isShared }
+            let box = isShared ? pinned : copyAndLeave(hit)
             defer {
-                reader.leave(hit)
+                if isShared {
+                    reader.leave(hit)
+                } else {
+                    box.release()
+                }
                 withExtendedLifetime(self) {}
             }
+            // Swift only inlines an accessor that has a single `yield`. A second one triples the time of a read.
             yield box.takeUnretainedValue().value
         }
     }
 
+    /// Returns a box with this reader's own copy of the value. The caller must release it.
     @usableFromInline
     @inline(never)
-    func copyAndLeave(_ hit: EverywhereReader.Hit) -> Value {
+    func copyAndLeave(_ hit: EverywhereReader.Hit) -> Unmanaged<EverywhereBox<Value>> {
         let box = Unmanaged<EverywhereBox<Value>>.fromOpaque(hit.object).retain()
         reader.leave(hit)
-        withExtendedLifetime(self) {}
-        return box.takeRetainedValue().copy()
+        let copy = box.takeRetainedValue().copy()
+        return .passRetained(EverywhereBox(copy))
     }
 
     /// The time since the load of the current ``value`` started, or nil if it is still the initial value. Reading it takes a lock.

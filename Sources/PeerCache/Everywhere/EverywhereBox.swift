@@ -1,7 +1,7 @@
 /// The object from which the readers of an ``Everywhere`` get its value.
 @usableFromInline
 final class EverywhereBox<Value: Sendable>: Sendable {
-    /// Whether the readers may share ``value``. This is stored, because comparing `makeCopy` with nil retains the closure.
+    /// Whether the readers may share ``value``.
     @usableFromInline let isShared: Bool
     @usableFromInline let value: Value
     /// Decodes the value again.
