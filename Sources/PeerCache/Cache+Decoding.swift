@@ -55,9 +55,9 @@ extension Cache {
         var compact = found
         compact.bytes = found.bytes.compacted()
         guard let value = decode(compact.bytes) else {
-            // If this process has just loaded the value, the codec cannot decode its own output, and another load would not help.
-            let original = found.object.flatMap { $0 as? NearBox<Value> }
-            return original?.value
+            // If this process has just loaded the value, the codec cannot decode its own output.
+            let original = found.object.flatMap { $0 as? OriginalValue<Value> }
+            return original?.take()
         }
         if let token {
             insertIntoNearCache(compact, key, token: token, isWrite: false) { value }

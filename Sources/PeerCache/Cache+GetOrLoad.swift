@@ -169,6 +169,8 @@ extension Cache {
         defer { untyped.statistics.endLoad(since: startedAt) }
         let loaded: Loaded<Value> = try await context.run { try await load(replaced) }
         var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
+        // The original belongs to this caller.
+        result.value?.object = nil
         if loaded.isAmendment {
             result = await amend(old, of: key, with: result)
         } else {

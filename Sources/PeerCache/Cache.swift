@@ -342,7 +342,12 @@ extension Cache {
         }
         // The owner has no value that this process can decode, for example because it runs another release. Run the loader locally.
         guard case .found(let loaded?) = try await untyped.fallbackLoader.loadLocally(key) else { return nil }
-        return value(of: loaded, key, token: token)
+        if let value = value(of: loaded, key, token: token) {
+            return value
+        }
+        // The codec cannot decode its own output, and another reader has taken the original.
+        guard case .found(let own?) = try await untyped.fallbackLoader.loadLocally(key, sharing: .nobody) else { return nil }
+        return value(of: own, key, token: token)
     }
 
     func prepare(_ key: Key) async throws -> [UInt8] {

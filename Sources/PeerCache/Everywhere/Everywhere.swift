@@ -114,8 +114,17 @@ extension CachePeer {
             callSite: "\(file):\(line)"
         )
         let copiedObjectsLog = CopiedObjectsLog()
-        @Sendable func box(_ value: Value, bytes: @autoclosure () -> ByteBuffer?) -> EverywhereBox<Value> {
-            guard !sharesObjects, !ValueType.isShareable(value), let bytes = bytes() else { return EverywhereBox(value) }
+        @Sendable func isShareable(_ value: Value) -> Bool {
+            sharesObjects || ValueType.isShareable(value)
+        }
+        @Sendable func uncopyableError(_ code: PeerCacheError.Code, cause: any Error) -> PeerCacheError {
+            let message =
+                "The everywhere value \"\(name)\" contains a class instance, which cannot be copied for each reader because the codec "
+                + "does not decode its own output. Make the initial and the loaded values decodable, or pass `sharesObjects: true`."
+            return PeerCacheError(code, message, underlying: cause)
+        }
+        @Sendable func box(_ value: Value, bytes: ByteBuffer) -> EverywhereBox<Value> {
+            guard !isShareable(value) else { return EverywhereBox(value) }
             copiedObjectsLog.note(Value.self, in: name, to: logger)
             return EverywhereBox(value) { try? codec.decode(bytes) }
         }
@@ -123,17 +132,27 @@ extension CachePeer {
             let value = try codec.decode(bytes)
             return EverywhereValue.Content(bytes: bytes, object: box(value, bytes: bytes), schema: ValueSchema.fingerprint(of: value))
         }
+        var initial = EverywhereBox(initially)
+        var initialFailure: PeerCacheError?
+        if !isShareable(initially) {
+            do {
+                let bytes = try codec.encode(initially)
+                initial = box(try codec.decode(bytes), bytes: bytes)
+            } catch {
+                initialFailure = uncopyableError(.invalidConfiguration, cause: error)
+            }
+        }
         // Use the unqualified type name, because the qualified name of a private type contains an address that differs between processes.
         let value = everywhereValues.value(named: name, with: settings) { failure in
             EverywhereValue(
                 name: name,
                 typeFingerprint: "\(Value.self)\u{0}\(codec.name)",
                 refreshEvery: refreshEvery,
-                initially: box(initially, bytes: try? codec.encode(initially)),
+                initially: initial,
                 cluster: cluster,
                 near: engine.coherence.near,
                 loaders: engine.loaders,
-                failure: failure,
+                failure: failure ?? initialFailure,
                 load: {
                     let value = try await loader()
                     let bytes: ByteBuffer
@@ -149,6 +168,7 @@ extension CachePeer {
                         // Readers get the decoded value, as on the other instances. The original may have properties that encoding drops.
                         return try content(decoding: bytes)
                     } catch {
+                        guard isShareable(value) else { throw uncopyableError(.encodingFailed, cause: error) }
                         failureLog.warn(of: error, cache: name, isSecret: false, to: logger)
                         return EverywhereValue.Content(bytes: bytes, object: EverywhereBox(value), schema: 0)
                     }

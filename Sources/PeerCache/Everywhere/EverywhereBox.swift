@@ -13,7 +13,7 @@ final class EverywhereBox<Value: Sendable>: Sendable {
         self.makeCopy = makeCopy
     }
 
-    /// Returns a value that no other reader has, unless the codec cannot decode its own output.
+    /// Returns a value that no other reader has. The codec has already decoded the same bytes once, so it is expected to succeed.
     func copy() -> Value {
         makeCopy?() ?? value
     }

@@ -66,7 +66,7 @@ extension ErasedLoader.Result {
         replacing old: PreviousValue<Value>? = nil
     ) throws {
         let value = try loaded.value.map { value in
-            (bytes: try codec.encodeLoaded(value, cache: tagNames.cache), object: NearBox(value))
+            (bytes: try codec.encodeLoaded(value, cache: tagNames.cache), object: OriginalValue(value))
         }
         var tags = ValueTags.empty
         if let names = loaded.tags {

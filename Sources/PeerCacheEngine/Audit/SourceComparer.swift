@@ -74,7 +74,7 @@ package final class SourceComparer: Sendable {
         let stamp = cluster.makeStamp(above: .zero)
         // A `LoadResult` cannot carry an audited entry, so the load leaves it here. Only the load's errors are taken from its result.
         let source = Lock<AuditedEntry?>(nil)
-        let loadKey = LoadKey(bytes: key.bytes, scope: .audit(stamp.clock), hash: key.hash)
+        let loadKey = LoadKey(bytes: key.bytes, scope: .unshared(stamp.clock), hash: key.hash)
         let miss = SingleFlight.Miss(key: loadKey, lease: stamp, latestKnownStamp: .zero) { [cluster, name = cache.name] _ in
             do {
                 let result = try await LoadContext(depth: 1).run {

@@ -1,6 +1,12 @@
 /// Runs the application's loader for callers in this process, without storing the result. This happens when the key's owner is
 /// sick or overloaded, or has no usable value.
 package final class FallbackLoader: Sendable {
+    /// Who else may receive the result of the cache's loader.
+    package enum Sharing {
+        case localReaders
+        case nobody
+    }
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let store: ByteStore
@@ -31,7 +37,7 @@ package final class FallbackLoader: Sendable {
     /// Loads a key whose owner is sick. The result is shared locally but not stored, because the owner may have a newer value.
     /// Among callers that can load the key themselves, one gets a lease instead.
     /// - Parameter intent: Decides only who loads the key. Its stamps do not matter, because no stored value is read.
-    package func loadLocally(_ key: HashedKey, intent: ReadIntent = .get) async throws -> ReadOutcome {
+    package func loadLocally(_ key: HashedKey, intent: ReadIntent = .get, sharing: Sharing = .localReaders) async throws -> ReadOutcome {
         // A local load is not ordered with the key's writes, so nothing that is derived from its result may be stored.
         if intent.canLoad(in: cache) {
             inputs.activeRecorder?.distrust()
@@ -47,7 +53,8 @@ package final class FallbackLoader: Sendable {
             return .found(nil)
         }
         statistics.counters.add(.fallbackLoads)
-        let loadKey = LoadKey(bytes: key.bytes, hash: key.hash)
+        let scope: LoadKey.Scope = sharing == .nobody ? .unshared(cluster.makeStamp(above: .zero).clock) : .local
+        let loadKey = LoadKey(bytes: key.bytes, scope: scope, hash: key.hash)
         let depth = LoadContext.currentDepth
         let miss = localMiss(of: key, loadKey, freshness: intent.freshness) { stamp in
             await self.loadUnstored(key, by: loader, stamp: stamp, callerDepth: depth)

@@ -13,8 +13,8 @@ package struct LoadKey: Hashable, Sendable {
         case placement(UInt64)
         /// The load of the one caller that holds the lease with this number.
         case lease(UInt64)
-        /// The load of one audit, which is identified by a unique clock reading.
-        case audit(ClockReading)
+        /// The load of one audit or one reader, which is identified by a unique clock reading.
+        case unshared(ClockReading)
     }
 
     package var bytes: [UInt8]

@@ -21,6 +21,68 @@ import PeerCacheTestTraits
         var row: Row?
     }
 
+    /// Like a model that leaves its password out of its encoding.
+    private struct Account: Codable {
+        let row: Row
+
+        func encode(to encoder: any Encoder) throws {
+            try [String: String]().encode(to: encoder)
+        }
+    }
+
+    @Test(arguments: [false, true]) func readersDoNotShareValueThatCannotBeCopied(usesClosure: Bool) async throws {
+        try await withCluster(of: 2) { peers in
+            @Sendable func load() async throws -> Account {
+                try await ClusterClock.sleep(for: .milliseconds(10))
+                return Account(row: Row("saved"))
+            }
+            let caches = peers.map { $0.cache("accounts", key: Int.self, value: Account.self) { _ in try await load() } }
+            @Sendable func read(_ key: Int) async throws -> Account? {
+                usesClosure ? try await caches[0].getOrLoad(key, load: load) : try await caches[0].get(key)
+            }
+            let readerCount = 8
+            for key in 0..<6 {
+                let accounts = try await withThrowingTaskGroup(of: Account?.self) { group in
+                    for _ in 0..<readerCount {
+                        group.addTask { try await read(key) }
+                    }
+                    return try await group.reduce(into: []) { $0.append($1) }
+                }
+                let rows = accounts.compactMap { $0?.row }
+                #expect(Set(rows.map(ObjectIdentifier.init)).count == readerCount)
+            }
+        }
+    }
+
+    @Test func everywhereLoadFailsIfValueCannotBeCopied() async throws {
+        try await withCluster(of: 1) { peers in
+            let accounts = peers[0].everywhere("accounts", initially: [Account](), refreshEvery: .hours(1)) {
+                [Account(row: Row("saved"))]
+            }
+            let error = await #expect(throws: PeerCacheError.self) { try await accounts.reload() }
+            #expect(error?.code == .encodingFailed)
+            #expect(error?.description.contains("sharesObjects") == true)
+            #expect(accounts.value.isEmpty)
+        }
+    }
+
+    @Test(arguments: [false, true]) func initialValueThatCannotBeCopiedMustBeShared(sharesObjects: Bool) async throws {
+        try await withCluster(of: 1) { peers in
+            let initial = Account(row: Row("initial"))
+            let account = peers[0].everywhere("account", initially: initial, refreshEvery: .hours(1), sharesObjects: sharesObjects) {
+                Account(row: Row("saved"))
+            }
+            if sharesObjects {
+                try await account.waitUntilLoaded()
+                #expect(account.value.row.text == "saved")
+            } else {
+                let error = await #expect(throws: PeerCacheError.self) { try await account.reload() }
+                #expect(error?.code == .invalidConfiguration)
+                #expect(error?.description.contains("sharesObjects") == true)
+            }
+        }
+    }
+
     /// Only some values of the type contain an object, so one near cache has both decoded and encoded entries.
     @Test(arguments: [CacheOptions.reloadable(), .cacheOnly()]) func objectsInStructuresAreNotShared(options: CacheOptions) async throws {
         try await withCluster(of: 3) { peers in
