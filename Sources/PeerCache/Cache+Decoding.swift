@@ -57,7 +57,7 @@ extension Cache {
         guard let value = decode(compact.bytes) else {
             // If this process has just loaded the value, the codec cannot decode its own output.
             let original = found.object.flatMap { $0 as? OriginalValue<Value> }
-            return original?.take()
+            return original?.take { untyped.descriptor.sharesObjects || ValueType.isShareable($0) }
         }
         if let token {
             insertIntoNearCache(compact, key, token: token, isWrite: false) { value }

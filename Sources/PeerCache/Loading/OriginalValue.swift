@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// The value that a loader has returned. It is needed only if the codec cannot decode its own output.
 ///
-/// No copy can be made then, and the value may contain objects. Only one reader may therefore take it.
+/// No copy can be made then, so only one reader may take a value that contains objects.
 final class OriginalValue<Value: Sendable>: Sendable {
     private let value: Lock<Value?>
 
@@ -10,7 +10,8 @@ final class OriginalValue<Value: Sendable>: Sendable {
         self.value = Lock(value)
     }
 
-    func take() -> Value? {
-        value.withLock { $0.take() }
+    func take(isShareable: (Value) -> Bool) -> Value? {
+        guard let original = value.withLock({ $0 }) else { return nil }
+        return isShareable(original) ? original : value.withLock { $0.take() }
     }
 }
