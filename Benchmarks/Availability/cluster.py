@@ -59,6 +59,10 @@ class Cluster:
         self._publish_hosts()
         return host
 
+    def unlist(self, *hosts: int) -> None:
+        self._listed_hosts -= set(hosts)
+        self._publish_hosts()
+
     def start(self, host: int | None = None) -> Instance:
         if host is None:
             host = self.list_new_host()
@@ -82,8 +86,7 @@ class Cluster:
 
     def stop(self, *instances: Instance) -> None:
         start = time.monotonic()
-        self._listed_hosts -= {instance.host for instance in instances}
-        self._publish_hosts()
+        self.unlist(*(instance.host for instance in instances))
         for instance in instances:
             instance.is_serving = False
             instance.process.terminate()

@@ -34,9 +34,13 @@ def list_dead_address(cluster: Cluster) -> socket.socket:
 
 
 def start_with_dead_address(cluster: Cluster) -> None:
-    with list_dead_address(cluster):
+    """An established instance could be running at the address, so the new ones serve only once discovery has dropped it."""
+    dead_host = cluster.list_new_host()
+    with socket.create_server(cluster.network.endpoint(dead_host)):
         cluster.set_load(CALLS_PER_SECOND)
-        cluster.add(2)
+        cluster.add(2, timeout=5)
+        cluster.report.expect(not cluster.serving(), "an instance serves although a listed address is silent")
+        cluster.unlist(dead_host)
         cluster.wait_until_second(SECONDS)
 
 

@@ -19,6 +19,7 @@ def lose(
     seconds: int = SECONDS,
     replace_at: Literal["new address", "same address"] | None = None,
     replace_after: int = 3,
+    unlist: bool = False,
 ) -> None:
     """`ranks` selects the victims by the order of their peer IDs, because the lowest ID breaks ties between halves of a cluster."""
     instances = cluster.boot(size)
@@ -26,6 +27,8 @@ def lose(
     cluster.exclude(*victims)
     for victim in victims:
         loss(cluster, victim)
+    if unlist:
+        cluster.unlist(*(victim.host for victim in victims))
     if replace_at:
         cluster.wait(replace_after)
         for victim in victims:

@@ -26,8 +26,8 @@ PLANNED = Limits("planned", fallback_degraded_seconds=2, session_degraded_second
 CRASH = Limits("crash", fallback_degraded_seconds=2, session_degraded_seconds=3, ready_seconds=10, session_failure_percent=1)
 # Session writes wait for the failure detector.
 SILENCE = Limits("silence", fallback_degraded_seconds=2, session_degraded_seconds=10, ready_seconds=15)
-# Sessions also wait for `isolationTimeout`.
-MINORITY = Limits("minority", fallback_degraded_seconds=2, session_degraded_seconds=45, ready_seconds=45)
+# Sessions also wait until discovery lets the survivors resume.
+MINORITY = Limits("minority", fallback_degraded_seconds=2, session_degraded_seconds=60, ready_seconds=60)
 # An instance or a link stays sick, or a restart is slow.
 LASTING = Limits("lasting", fallback_degraded_seconds=5, session_degraded_seconds=15, ready_seconds=15)
 

@@ -33,7 +33,7 @@ SCENARIOS = {
     "scale-6-2": Scenario("4 of 6 stop at once", partial(deploys.deploy, size=6, stopped=4), PLANNED),
     "rolling": Scenario("rolling deploy of 3 with 200,000 small keys", deploys.rolling, PLANNED),
     "join-40": Scenario("one instance joins 40", partial(deploys.deploy, size=40, added=1, seconds=15), PLANNED),
-    "dead-address": Scenario("2 instances start while discovery lists a silent address", deploys.start_with_dead_address, PLANNED),
+    "dead-address": Scenario("2 instances start while discovery lists a silent address for 5 s", deploys.start_with_dead_address, PLANNED),
     "dead-address-join": Scenario("1 joins 2 while discovery lists a silent address", deploys.join_with_dead_address, PLANNED),
     "freeze": Scenario("all 3 are frozen for 20 s; measured from the thaw", failures.freeze, CRASH),
     "2-kill-low": Scenario("the lower ID of 2 is killed", partial(failures.lose, size=2, ranks=[0], loss=kill), CRASH),
@@ -45,12 +45,14 @@ SCENARIOS = {
         "as 2-kill-high, with a replacement", partial(failures.lose, size=2, ranks=[1], loss=kill, replace_at="new address"), CRASH
     ),
     "2-vanish-low": Scenario(
-        "the lower ID of 2 is paused for good", partial(failures.lose, size=2, ranks=[0], loss=pause, seconds=45), MINORITY
+        "the lower ID of 2 is paused for good, and unlisted",
+        partial(failures.lose, size=2, ranks=[0], loss=pause, seconds=75, unlist=True),
+        MINORITY,
     ),
     "2-vanish-high": Scenario("the higher ID of 2 is paused for good", partial(failures.lose, size=2, ranks=[1], loss=pause), SILENCE),
     "2-vanish-low-new": Scenario(
         "the lower ID of 2 drops off the network, with a replacement",
-        partial(failures.lose, size=2, ranks=[0], loss=unplug, seconds=45, replace_at="new address"),
+        partial(failures.lose, size=2, ranks=[0], loss=unplug, seconds=75, replace_at="new address"),
         MINORITY,
         Namespaces,
     ),
@@ -62,10 +64,14 @@ SCENARIOS = {
     ),
     "3-kill": Scenario("1 of 3 is killed", partial(failures.lose, size=3, ranks=[0], loss=kill), CRASH),
     "3-vanish": Scenario("1 of 3 drops off the network", partial(failures.lose, size=3, ranks=[0], loss=unplug), SILENCE, Namespaces),
-    "3-kill-2": Scenario("2 of 3 are killed together", partial(failures.lose, size=3, ranks=[1, 2], loss=kill, seconds=45), MINORITY),
+    "3-kill-2": Scenario(
+        "2 of 3 are killed together, and unlisted",
+        partial(failures.lose, size=3, ranks=[1, 2], loss=kill, seconds=75, unlist=True),
+        MINORITY,
+    ),
     "3-kill-2-new": Scenario(
         "as 3-kill-2, with replacements after 10 s",
-        partial(failures.lose, size=3, ranks=[1, 2], loss=kill, seconds=45, replace_at="new address", replace_after=10),
+        partial(failures.lose, size=3, ranks=[1, 2], loss=kill, seconds=75, replace_at="new address", replace_after=10),
         MINORITY,
     ),
     "3-kill-2-restart": Scenario(
@@ -75,13 +81,13 @@ SCENARIOS = {
     ),
     "3-vanish-2-new": Scenario(
         "2 of 3 drop off the network, with replacements",
-        partial(failures.lose, size=3, ranks=[1, 2], loss=unplug, seconds=50, replace_at="new address"),
+        partial(failures.lose, size=3, ranks=[1, 2], loss=unplug, seconds=75, replace_at="new address"),
         MINORITY,
         Namespaces,
     ),
     "4-kill-2": Scenario(
-        "2 of 4, including the lowest ID, are killed together",
-        partial(failures.lose, size=4, ranks=[0, 1], loss=kill, seconds=50),
+        "2 of 4, including the lowest ID, are killed together, and unlisted",
+        partial(failures.lose, size=4, ranks=[0, 1], loss=kill, seconds=75, unlist=True),
         MINORITY,
     ),
     "gray-100": Scenario("1 of 4 is paused for 90 of every 100 ms", partial(failures.throttled, period=0.1), LASTING),

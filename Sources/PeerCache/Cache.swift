@@ -187,7 +187,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// takes O(members) requests, and memory is freed gradually.
     ///
     /// - Throws: The errors of ``set(_:_:ttl:)``. Retry after `.indeterminate`, which means that a request to a member timed out, or
-    ///   that this peer cannot reach a majority.
+    ///   that this peer is outside the group that serves.
     public func removeAll() async throws {
         let deadline = untyped.cluster.removalDeadline
         do {

@@ -78,7 +78,7 @@ extension CachePeer {
 
     private var causeOfTimeout: String {
         if cluster.health.isCutOff {
-            return "this peer could not reach a majority of its cluster"
+            return cluster.outage
         }
         if let sickMembers = cluster.sickMemberList {
             return "other members were unhealthy (\(sickMembers))"

@@ -221,6 +221,7 @@ extension CachePeer {
             { await transport.run() },
             { await updater.followMembers(transport) },
             {
+                guard await replicator.lease.waitForAdmission(transport) else { return }
                 await ownership.decideAfterSearch(transport)
                 await updater.followDiscovery(transport)
             },

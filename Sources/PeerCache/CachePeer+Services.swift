@@ -4,7 +4,6 @@ package import PeerCacheEngine
 extension CachePeer {
     package var eventLoopGroup: any EventLoopGroup { configuration.eventLoopGroup }
     package var logger: Logger { cluster.logger }
-    package var minimumPeers: Int? { configuration.minimumPeers }
     /// Whether a service that is created and never run is a mistake.
     package var runsServices: Bool { configuration.runsServices }
     /// The peer's total memory budget, in bytes.

@@ -63,6 +63,9 @@ extension CachePeer {
     /// Whether this peer has joined or founded a cluster, and is in contact with that cluster's majority.
     package var isAuthoritative: Bool { cluster.lifecycle.isRunning && !engine.replicator.lease.isOutOfContact }
 
+    /// Whether this peer has been outside the serving group for so long that its calls fail at once.
+    package var isCutOff: Bool { cluster.health.isCutOff }
+
     /// Describes a broken invariant of the store's internal structures, or is nil if they are intact.
     package var storeDefect: String? { engine.store.checkInvariants() }
 

@@ -73,7 +73,6 @@ public final class CachePeer: Service, Sendable {
             name: configuration.cluster,
             me: me,
             isObserver: configuration.role == .observer,
-            requiredPeers: configuration.requiredPeers,
             requestTimeout: configuration.requestTimeout,
             valueBytesMax: validated.valueBytesMax,
             valueLimitDescription: configuration.describeValueLimit(validated.valueBytesMax),
@@ -85,7 +84,7 @@ public final class CachePeer: Service, Sendable {
             store: store,
             memoryBytes: configuration.memory.bytes,
             loadsMax: configuration.limits.loadsMax,
-            isolationTimeout: configuration.isolationTimeout,
+            resumeDelay: TimeSpan(configuration.resumeDelay),
             replica: validated.replica,
             gossip: validated.transport.gossip
         )

@@ -20,7 +20,7 @@ extension CachePeerConfiguration {
     /// - `acceptedSecret`, `hashKey`, and their `…File` forms: used to rotate the secret. See `docs/encryption.md`.
     /// - `tlsCertificate`, `tlsKey`, `tlsRoots`: file paths. `tlsNames`: a list of names.
     /// - `memory`, `valueMax`: sizes such as `128MB`, `256Mi` or `0.5GB`, or a number of bytes.
-    /// - `role`: `peer` or `observer`, which is also called `proxy`. `minimumPeers` and `requiredPeers`: 1...65,535.
+    /// - `role`: `peer` or `observer`, which is also called `proxy`. `minimumPeers`: 1...65,535.
     /// - `cluster` (default `peercache`), `name`, `zone`, `region`, `release`: strings. `otherRegion`: `NAME=HOST:PORT,…`.
     /// - `tier`: a Redis URL. `tierRoots`: the path of the root certificates for a `rediss://` URL.
     /// - `tierDurable`: `true` if the values in the tier stay valid after its server restarts.

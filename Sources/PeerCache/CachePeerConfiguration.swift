@@ -108,12 +108,8 @@ public struct CachePeerConfiguration: Sendable {
     /// How quickly an unresponsive peer is declared dead. A killed process is normally detected within a second. Defaults to `.standard`.
     public var failureDetection = FailureDetection.standard
 
-    /// How long a peer waits after losing contact with the majority of its cluster, 0...24 h. The peer then continues without the lost
-    /// members. The wait starts when all lost members have been declared dead. Defaults to 30 s.
-    ///
-    /// During the wait, the peer accepts no writes and reports no misses for its own keys, because the majority may still be running behind
-    /// a network partition. The peer does not wait for members that have left or are known to have crashed.
-    public var isolationTimeout: Duration = .seconds(30)
+    /// How long a minority must have most of the listed addresses before it resumes. Only tests may shorten it.
+    package var resumeDelay: Duration = Arbiter.standardResumeDelay.duration
 
     /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.
     public var leaveGrace: Duration = .milliseconds(500)
@@ -129,17 +125,8 @@ public struct CachePeerConfiguration: Sendable {
 
     /// How many peers must find each other before a new cluster serves its strict caches, 1...65,535. Strict
     /// caches require this setting, and it must be the same on all peers. Use more than half of the initial peers, so that no minority can
-    /// mistake itself for a new cluster. A change feed acknowledges no rows while its cluster has fewer members.
+    /// mistake itself for a new cluster.
     public var minimumPeers: Int?
-
-    /// How many members this peer's cluster must have, 1...65,535. Defaults to 1.
-    ///
-    /// While there are fewer, the peer is not ready and runs no singleton. Claims, sessions and other caches that have
-    /// `.cacheOnly` and no loader throw `.peerUnreachable`, but keep their values. Use more than half of your instances. Discovery
-    /// must list unready instances, and the platform must start this many without waiting for their readiness.
-    ///
-    /// This is independent of ``minimumPeers``, which concerns only strict caches and change feeds.
-    public var requiredPeers = 1
 
     /// The name of this release, such as a commit or an image tag. Caches with ``CacheOptions/Version/build`` share values among the
     /// instances that have the same name. Defaults to nil, which stands for the contents of the executable. Set it if templates or other

@@ -3,17 +3,15 @@ internal import PeerCacheQuorum
 
 /// Whether a peer has joined its cluster and is ready to serve, as far as it knows.
 ///
-/// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, the peer also
-/// waits until DNS lists its own address. Until then, other new peers may be missing from DNS too. If DNS never lists the address, or does
-/// not know the names in `discovery`, the peer becomes ready after 40 seconds. Any other discovery failure keeps the peer unready. The peer
-/// also stays unready if it discovers a peer with a different `cluster`, a different `security` setting or a large clock skew. To avoid
-/// losing keys in a deploy, wait until each new peer is ready before you stop the next old one.
+/// A peer is ready only in the one group that serves. New peers found that group when they have reached every address that discovery
+/// lists, or most addresses of a fixed list. With `.dns`, a peer also waits until DNS lists its own address. Until then, other new peers
+/// may be missing from DNS too. If DNS never lists the address, or does not know the names in `discovery`, that wait ends after 40 seconds.
+/// Any other discovery failure keeps the peer unready, and so does discovering a peer with a different `cluster`. To avoid losing keys in a
+/// deploy, wait until each new peer is ready before you stop the next old one.
 ///
 /// A peer is unready while it is disconnected from any member that holds slots. If that member's host has vanished, removing the member
 /// takes ten seconds. A peer is also unready while its strict caches have too few peers, and while it takes over a dead peer's keys. One
 /// peer's death can therefore make all peers unready, so use readiness for startup probes and not to route requests.
-///
-/// A cluster with fewer members than ``CachePeerConfiguration/requiredPeers`` is never ready.
 public struct PeerReadiness: Sendable, Hashable, Codable {
     /// Whether the peer is ready, which is the case if ``reasons`` is empty.
     public var isReady: Bool
@@ -68,9 +66,6 @@ extension CachePeer {
         if routing.view == nil {
             reasons.append("no member list yet")
         }
-        if let shortage = cluster.peerShortage {
-            reasons.append("\(shortage); start more instances, or check that the peer port is open and `discovery` lists unready ones")
-        }
         for value in everywhereValues.all where value.age == nil {
             reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")
         }
@@ -100,7 +95,7 @@ extension CachePeer {
         }
         switch transport.bootstrapStatus {
         case nil:
-            guard case .discovering = phase else { break }
+            guard case .discovering = phase, !engine.replicator.lease.hasLapsed else { break }
             reasons.append(
                 transport.isSearching
                     ? "only newly started peers have been found, so the search continues"
@@ -122,6 +117,17 @@ extension CachePeer {
         return UnreadyReasons(all: reasons, joinRejections: joinRejections)
     }
 
+    private func isOutsideServingGroup(in phase: PeerLifecycle.Phase) -> Bool {
+        switch phase {
+        case .running:
+            engine.replicator.lease.isOutOfContact
+        case .discovering:
+            engine.replicator.lease.hasLapsed
+        case .idle, .starting, .alone, .stopping, .stopped:
+            false
+        }
+    }
+
     /// The reasons why a member cannot serve all of its slots.
     private func replicationReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
         var reasons: [String] = []
@@ -131,8 +137,8 @@ extension CachePeer {
         if placed > 0, placed < needed {
             reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)")
         }
-        if case .running = phase, routing.myIndex != nil, engine.replicator.lease.isOutOfContact {
-            reasons.append("this peer is not in contact with a majority of its cluster")
+        if isOutsideServingGroup(in: phase) {
+            reasons.append("\(cluster.outage); \(Cluster.outageRemedy)")
         }
         if case .running = phase, let reason = engine.ownership.unreadyReason(in: routing) {
             reasons.append(reason)

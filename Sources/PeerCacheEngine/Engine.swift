@@ -44,7 +44,7 @@ package final class Engine: Sendable {
         store: ByteStore,
         memoryBytes: Int,
         loadsMax: Int,
-        isolationTimeout: Duration,
+        resumeDelay: TimeSpan,
         replica: ReplicaConfiguration,
         gossip: GossipConfiguration
     ) {
@@ -66,7 +66,7 @@ package final class Engine: Sendable {
             cluster: cluster,
             duration: gossip.period * gossip.suspicionFactor,
             writeDuration: gossip.rejectionSpan,
-            isolationTimeout: isolationTimeout
+            resumeDelay: resumeDelay
         )
         pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, bytesMax: memory.pendingRemovalBytes)
         removalRetrier = RemovalRetrier(cluster: cluster, caches: caches, lease: lease, pendingRemovals: pendingRemovals)

@@ -119,6 +119,8 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var resolveEvery: Duration = .seconds(60)
     /// Whether discovery should eventually list this peer's own address. If so, a result without that address may be stale.
     package var expectsOwnAddressInDiscovery = false
+    /// The number of addresses or names, if discovery is a fixed list.
+    package var fixedListLength: Int?
     /// Whether discovery lists addresses that other clusters may use. If so, finding such a cluster is not a sign of a wrong setting.
     package var expectsOtherClustersInDiscovery = false
     /// How long a peer searches for others before it assumes that there are none, even if some discovered addresses are still untried.

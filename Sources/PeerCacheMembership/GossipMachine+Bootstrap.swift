@@ -10,7 +10,7 @@ extension GossipMachine {
             switch entry.reason {
             case .cluster, .secret, .clock, .region, .http, .encryption, .certificate:
                 return .foreign(address, entry.reason)
-            // These mismatches can occur during a rolling deploy. They must not block startup, because the deploy waits for this peer.
+            // The census keeps this peer from founding a second cluster beside such an instance.
             case .version, .settings, .isSelf:
                 break
             }

@@ -39,6 +39,8 @@ extension GossipMachine {
         if !failed {
             hasDiscovered = true
         }
+        // A fixed list is known even if some of its names cannot be resolved.
+        listedAt = failed && configuration.fixedListLength == nil ? nil : now
         // Until a lookup has succeeded, a failure cancels an earlier "no such name" response. See `discoveryRespondedAt`.
         if !hasDiscovered {
             discoveryRespondedAt = nil

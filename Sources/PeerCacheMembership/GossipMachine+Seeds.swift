@@ -51,6 +51,7 @@ extension GossipMachine {
     /// Marks the discovered addresses that belong to a present member or to this peer. O(members + candidates).
     mutating func refreshSeeds() {
         guard !seeds.isEmpty else { return }
+        hasListedMe = hasListedMe || seeds.contains(me.address) || ownAddresses.keys.contains(where: seeds.contains)
         var usedAddresses = presentAddresses()
         for address in ownAddresses.keys where !canDial(address) {
             usedAddresses.insert(address)

@@ -39,7 +39,7 @@ extension GossipMachine {
         // A leaving peer expects its dials to fail until its successor listens.
         guard stage == .joined, var seed = seeds[address], !seed.isKnown else { return }
         let occupant = latestOccupant(of: address, seed)
-        let cause = Self.cause(of: outcome, at: address)
+        let cause = self.cause(of: outcome, at: address)
         let isExpectedRefusal = occupant == .exited && cause == .refused
         guard let cause, !isExpectedRefusal else {
             seeds.change(address) { $0.failure = nil }
@@ -56,7 +56,7 @@ extension GossipMachine {
     }
 
     /// Returns `nil` if the outcome shows that no other instance of this cluster runs at the address.
-    private static func cause(of outcome: ConnectionOutcome, at address: PeerAddress) -> UnreachedAddress.Cause? {
+    private func cause(of outcome: ConnectionOutcome, at address: PeerAddress) -> UnreachedAddress.Cause? {
         switch outcome {
         case .established, .foreign(.isSelf), .foreign(.cluster), .foreign(.region):
             return nil
@@ -67,7 +67,7 @@ extension GossipMachine {
         case .refused, .resetByPeer, .closedByPeer:
             // Between machines, a refusal may come from a firewall.
             let isLoopback = address.host.hasPrefix("127.") || address.host == "::1" || address.host == "localhost"
-            return isLoopback ? nil : .refused
+            return isLoopback || address.host == me.address.host ? nil : .refused
         }
     }
 

@@ -100,6 +100,10 @@ package struct GossipMachine: Sendable {
     var hasDiscovered = false
     /// Whether a discovery result has ever been recent enough to list this peer.
     var hasBeenListed = false
+    /// Whether discovery has ever listed an address that is known to be this peer's.
+    var hasListedMe = false
+    /// When the latest lookup returned, or `nil` if it has failed.
+    var listedAt: Instant?
     /// When discovery first responded, even with "no such name". If no lookup has succeeded yet, any other failure resets this to `nil`.
     var discoveryRespondedAt: Instant?
     /// When this peer began to look for its cluster.

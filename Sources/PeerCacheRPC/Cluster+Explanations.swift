@@ -50,7 +50,7 @@ extension Cluster {
     package func explain(_ message: String) -> String {
         var text = message
         if health.isCutOff {
-            text += " This peer cannot reach a majority of its cluster."
+            text += " The cache is not serving, because \(outage); \(Self.outageRemedy)."
         }
         if let sickMemberList {
             text += " Unhealthy members: \(sickMemberList)."

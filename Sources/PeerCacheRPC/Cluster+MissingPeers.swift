@@ -1,5 +1,7 @@
 /// Tells whether instances may be missing from this peer's cluster.
 extension Cluster {
+    private static let namedAddressesMax = 5
+
     /// The discovered addresses that this peer cannot reach, if it has formed a cluster of its own.
     package var unreachedAddresses: [UnreachedAddress] {
         // Check the placement first, so that the members of a cluster do not take the membership's lock.
@@ -10,13 +12,18 @@ extension Cluster {
     /// Whether this peer may be missing the invalidations of other instances (`membership.md, "Peers in doubt"`).
     package var isInDoubt: Bool { !unreachedAddresses.isEmpty }
 
-    /// A clause that says that the cluster has fewer than ``requiredPeers`` members, or `nil` if it has enough.
-    package var peerShortage: String? {
-        guard requiredPeers > 1, routing.placement.members.count < requiredPeers, !lifecycle.isAlone else { return nil }
-        // Members that are joining or leaving count, so that a handoff does not interrupt calls.
-        let members = routing.view?.members ?? []
-        let count = members.count { $0.status.isPresent }
-        guard count < requiredPeers else { return nil }
-        return "the member count is \(count), but `requiredPeers` is \(requiredPeers)"
+    /// What to do if this peer's group does not serve. It completes ``outage``.
+    package static let outageRemedy =
+        "start the missing instances or open the peer port to them, and check that `discovery` lists all instances and no retired address"
+
+    /// A clause that says why this peer's group does not serve (`one-group.md`).
+    package var outage: String {
+        let addresses = health.missingAddresses.withLock { $0 }.map(\.description)
+        guard !addresses.isEmpty else { return "this peer cannot reach a group that serves" }
+        var list = addresses.prefix(Self.namedAddressesMax).joined(separator: ", ")
+        if addresses.count > Self.namedAddressesMax {
+            list += " and \(addresses.count - Self.namedAddressesMax) more"
+        }
+        return "this peer cannot reach \(list), where another group may be serving"
     }
 }

@@ -6,8 +6,6 @@ package import PeerCacheProtocol
 package final class Cluster: Sendable {
     package let name: String
     package let isObserver: Bool
-    /// The number of members below which this peer is unready, and refuses calls on cache-only values.
-    package let requiredPeers: Int
     package let requestTimeout: Duration
     /// The maximum size of a value in bytes.
     package let valueBytesMax: Int
@@ -34,7 +32,6 @@ package final class Cluster: Sendable {
         name: String,
         me: PeerID,
         isObserver: Bool,
-        requiredPeers: Int,
         requestTimeout: Duration,
         valueBytesMax: Int,
         valueLimitDescription: String,
@@ -43,7 +40,6 @@ package final class Cluster: Sendable {
     ) {
         self.name = name
         self.isObserver = isObserver
-        self.requiredPeers = requiredPeers
         self.requestTimeout = requestTimeout
         self.clock = clock
         self.logger = logger

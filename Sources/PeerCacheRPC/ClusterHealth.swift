@@ -8,6 +8,8 @@ internal import Synchronization
 package final class ClusterHealth: Sendable {
     package let process = ProcessMonitor()
     package let cutOffMembers = Lock(CutOffMembers())
+    /// The addresses that this peer waits for while its group does not serve.
+    package let missingAddresses = Lock<[PeerAddress]>([])
     private let directory: ConnectionDirectory
     private let table: RoutingTable
     private let isObserver: Bool
@@ -45,7 +47,7 @@ package final class ClusterHealth: Sendable {
     /// The present members that are sick, or were until a moment ago.
     package var sickMembers: SortedMap<PeerID, Sickness> { periods.withLock { $0 } }
 
-    /// Whether this peer has been out of contact with the majority for so long that calls should not wait for it.
+    /// Whether this peer has been outside a serving group for so long that calls should not wait for it.
     package var isCutOff: Bool {
         get { hasLostMajority.load(ordering: .relaxed) }
         set { hasLostMajority.store(newValue, ordering: .relaxed) }

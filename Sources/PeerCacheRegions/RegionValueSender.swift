@@ -50,10 +50,8 @@ struct RegionValueSender: Sendable {
 
     /// Returns the value that `change` wrote, or `nil` if it does not fit in one frame or if the key's owner or value has changed.
     private func writtenValue() -> Content? {
-        // A peer that was cut off still considers itself the owner, although its successor may have a newer value. Once it has resumed,
-        // any of its writes can be based on a value that the majority has removed. The other region then gets only the invalidation.
+        // A peer that was cut off still considers itself the owner, although its successor may have a newer value.
         let replicator = cache.owner.replicator
-        guard !replicator.isResumedMinority else { return nil }
         guard replicator.isServing(change.hash), replicator.lease.isHeld(since: change.stamp) else { return nil }
         guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey) else { return nil }
         guard found.stamp <= change.stamp, found.bytes.readableBytes <= WireLimits.chunkBytes else { return nil }

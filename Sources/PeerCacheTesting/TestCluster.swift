@@ -99,6 +99,9 @@ public final class TestCluster: Sendable {
 
     var members: [TestMember] { state.withLock { $0.members } }
 
+    /// Like a platform with health checks, discovery drops a paused peer. The survivor of two peers can then continue.
+    private var listedAddresses: [String] { members.filter { !$0.isPaused }.compactMap(\.peer.address) }
+
     // MARK: Lifetime
 
     /// Runs each peer in a child task until the cluster ends.
@@ -135,7 +138,8 @@ public final class TestCluster: Sendable {
         var configuration = CachePeerConfiguration(cluster: "test")
         configuration.memory = .megabytes(16)
         configuration.failureDetection = .fast
-        configuration.isolationTimeout = .zero
+        // This cluster's discovery caches nothing, so the delay need only outlast a lease.
+        configuration.resumeDelay = .seconds(3)
         // Otherwise, the owners of a cache that follows the build would change whenever the tests do.
         configuration.release = "test"
         configuration.leaveGrace = .milliseconds(20)
@@ -151,7 +155,7 @@ public final class TestCluster: Sendable {
 
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.advertise = nil
-        configuration.discovery = .custom(ClosureDiscovery { [weak self] in self?.peers.compactMap(\.address) ?? [] })
+        configuration.discovery = .custom(ClosureDiscovery { [weak self] in self?.listedAddresses ?? [] })
         return configuration
     }
 
@@ -186,7 +190,8 @@ public final class TestCluster: Sendable {
 
     // MARK: Waiting
 
-    /// Waits until all peers that can reach each other have the same member list and are ready. Paused peers are ignored.
+    /// Waits until all peers that can reach each other have the same member list and are ready. Paused peers are ignored, and a minority
+    /// need not be ready.
     ///
     /// If a cache is registered while the peers are running, they fetch its values from each other. Until they finish, reads can take tens
     /// of milliseconds longer. Call this method first if that matters.
@@ -234,7 +239,8 @@ extension TestCluster.State {
                 return view.members.digest == other.members.digest
             }
             let listsOnlyLiveMembers = view.members.ids.isDisjoint(with: removedIDs)
-            return isConsistent && listsOnlyLiveMembers && view.peer.readiness.isReady
+            let isMinority = !partitions.isEmpty && view.peer.isCutOff
+            return isConsistent && listsOnlyLiveMembers && (isMinority || view.peer.readiness.isReady)
         }
     }
 }

@@ -104,8 +104,8 @@ extension Tier {
         if replicator.lease.isHeld(since: stamp) {
             return true
         }
-        // A minority that resumes gets a new origin, and its takeover has not compared the older values with the majority's.
-        guard stamp.clock >= clusterOrigin, replicator.isServing(key.hash) else { return false }
+        // If a minority has resumed alone, its takeover has not compared the older values with the majority's.
+        guard stamp.clock >= replicator.completeSince, replicator.isServing(key.hash) else { return false }
         // The takeover may have replaced the value since the caller read it.
         return key.withView(cache.entries.storedInfo)?.stamp == stamp
     }

@@ -36,7 +36,7 @@ extension PeerTransport {
                 uncachedPauseEnd = ClusterClock.monotonicNow + Self.successorListingTime
             }
             do {
-                let found = try await discover(using: discovery)
+                let found = try await discover(using: discovery).filter(isListable)
                 hasFailed = false
                 await confirmAddress(discovered: found)
                 let uncached = await discoverUncachedIfNeeded(for: caller, pausedUntil: &uncachedPauseEnd)
@@ -110,7 +110,8 @@ extension PeerTransport {
     private func discover(using discovery: @escaping DiscoverySource) async throws -> [PeerAddress] {
         let limit = configuration.discoveryTimeout
         let (results, continuation) = AsyncStream<Result<[PeerAddress], any Error>>.makeStream(bufferingPolicy: .bufferingOldest(1))
-        let work = Task {
+        // A group can depend on its lookups, so a blocked thread pool must not delay them.
+        let work = Task(executorPreference: LibraryExecutor.current) {
             do {
                 let found = try await discovery()
                 continuation.yield(.success(found))
@@ -118,7 +119,7 @@ extension PeerTransport {
                 continuation.yield(.failure(error))
             }
         }
-        let timer = Task {
+        let timer = Task(executorPreference: LibraryExecutor.current) {
             try? await ClusterClock.sleep(for: limit)
             continuation.finish()
         }

@@ -21,6 +21,15 @@ extension PeerTransport {
         }
     }
 
+    /// Simulates a platform that has dropped all other addresses from this peer's discovery.
+    package func restrictDiscovery(to addresses: Set<PeerAddress>) {
+        state.withLock { $0.listable = addresses }
+    }
+
+    func isListable(_ address: PeerAddress) -> Bool {
+        state.withLock { $0.listable?.contains(address) ?? true }
+    }
+
     /// Keeps this peer from bypassing a link that a test has blocked. Call it on both sides.
     package func setTunnels(to peer: PeerID, areBlocked: Bool) {
         state.withLock { state in

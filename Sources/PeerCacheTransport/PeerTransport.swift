@@ -55,6 +55,8 @@ package final class PeerTransport: Sendable {
         var provisionalListener: WildcardListener?
         /// Peers that a test has cut off from this one.
         var cutOff: Set<PeerAddress> = []
+        /// The only addresses that a test lets discovery return.
+        var listable: Set<PeerAddress>?
         /// Peers to which a test has forbidden tunnels.
         var blockedTunnels: Set<PeerID> = []
         var isStopped = false
@@ -116,6 +118,14 @@ package final class PeerTransport: Sendable {
 
     /// The discovered addresses that this peer cannot reach. This is empty if it knows another member.
     package var unreachedAddresses: [UnreachedAddress] { membership?.unreachedAddresses ?? [] }
+
+    /// What this peer has found at the addresses that discovery lists, or `nil` if they say nothing about its group.
+    package var census: Census? { configuration.discovery == nil ? nil : membership?.census }
+
+    /// Repeats the discovery lookup soon.
+    package func requestDiscovery() {
+        discoveryRequestsContinuation.yield()
+    }
 
     /// Whether this peer is still searching for its cluster.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
@@ -269,7 +279,7 @@ extension PeerTransport {
             directory.retire(id)
             connection.close(goodbye)
         case .resolve:
-            discoveryRequestsContinuation.yield()
+            requestDiscovery()
         case .event(let event):
             onEvent(event) { self.view }
         case .trace(let trace):

@@ -137,9 +137,6 @@ struct NodeCommand: AsyncParsableCommand {
     )
     var minimumPeers: [String] = []
 
-    @Option(help: .init("The node is not ready while its cluster has fewer members. Default: 1.", valueName: "count"))
-    var requiredPeers: [String] = []
-
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))
     var logLevel: [String] = []
 

@@ -39,7 +39,6 @@ enum OptionNames {
         ("`advertise`", "--advertise"),
         ("`bind`", "--bind"),
         ("`memory`", "--memory"),
-        ("`requiredPeers`", "--required-peers"),
         ("`otherRegions`", "--other-region"),
         ("`identity.zone`", "--zone"),
     ]

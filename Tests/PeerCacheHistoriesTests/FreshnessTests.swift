@@ -32,15 +32,14 @@ import Testing
         #expect(!allows(Freshness(.primaryBackup), changeAt: 100, readAt: 50, returning: nil))
     }
 
-    @Test(arguments: [12_000, 45_000]) func resumedMinorityMayMissOnlyLaterChanges(changedAt: Int) {
+    @Test(arguments: [12_000, 45_000]) func minorityMayMissNoChange(changedAt: Int) {
         var history = HistoryFixture.history(fault: .longPartition)
         history.episodes[0].repairedAt = HistoryFixture.time(60_000)
         history.episodes[0].settledAt = HistoryFixture.time(61_000)
         let change = Freshness.Change(version: 1, call: HistoryFixture.call(.write, on: 0, changedAt...changedAt + 1))
         let read = HistoryFixture.call(.read, on: 2, 50_000...50_001)
         let violation = Freshness(.primaryBackup).violation(by: read, returning: 0, after: [change], in: history)
-        let isLaterChange = changedAt == 45_000
-        #expect((violation == nil) == isLaterChange)
+        #expect(violation != nil)
     }
 
     /// Whether a read may miss a change that instance 0 has made 100 ms earlier, during a fault of instance 2.

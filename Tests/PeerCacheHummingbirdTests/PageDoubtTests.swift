@@ -9,6 +9,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCacheHummingbird
+@testable import PeerCacheTestSupport
 
 /// Tests cached pages on a peer whose only partner is still discovered, but no longer responds.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct PageDoubtTests {
@@ -26,13 +27,14 @@ import Testing
 
     @Test func pagesAreAtMostFiveSecondsOld() async throws {
         try await withTestCluster(2) { cluster in
-            let caches = cluster.peers.map { ResponseCache($0) }
+            let (peer, partner) = cluster.pairByPrecedence
+            let caches = [peer, partner].map { ResponseCache($0) }
             try await cluster.settle()
             _ = try await fetch(from: caches[0], current: "old")
             let cached = try await fetch(from: caches[0], current: "unused")
             try #require(cached == "old")
 
-            try await cluster.pause(cluster.peers[1])
+            try peer.setLink(to: partner, isBlocked: true)
             try await ClusterClock.sleep(for: .seconds(100))
             for version in ["first", "second"] {
                 let served = try await fetch(from: caches[0], current: version)

@@ -117,7 +117,7 @@ import Testing
 
     /// Once the minority has declared a member dead, its two peers become voters of slots that they cannot take over.
     @Test func cutOffPeerDoesNotWaitForVotersThatAbstain() async throws {
-        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(60) }) { cluster in
+        try await withTestCluster(5, configure: { $0.resumeDelay = .seconds(60) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .strict) }
             try await cluster.settle()
             let caller = cluster.peers[0].cluster

@@ -90,7 +90,6 @@ import PeerCacheTestTraits
 
     private func withRegions(
         _ options: CacheOptions = .reloadable(),
-        isolationTimeout: Duration = .zero,
         versions: [String: [CacheOptions.Version?]] = [:],
         _ body: (Regions) async throws -> Void
     ) async throws {
@@ -99,7 +98,6 @@ import PeerCacheTestTraits
         func configure(_ region: String) -> @Sendable (inout CachePeerConfiguration) -> Void {
             { configuration in
                 configuration.identity.region = region
-                configuration.isolationTimeout = isolationTimeout
                 configuration.otherRegions = seeds.filter { $0.key != region }.mapValues { .custom($0) }
             }
         }
@@ -430,10 +428,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Once the isolation timeout has passed, the cut-off owner holds a lease again, as a separate cluster.
     @Test(arguments: [Duration.seconds(15), .seconds(50)])
     func cutOffOwnerDoesNotSendASupersededValue(outage: Duration) async throws {
-        try await withRegions(CacheOptions.reloadable().with(acrossRegions: .values), isolationTimeout: .seconds(30)) { regions in
+        try await withRegions(CacheOptions.reloadable().with(acrossRegions: .values)) { regions in
             try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
             // In a cluster of two, the peer with the lower ID keeps its lease.
             let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
@@ -455,41 +452,8 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [false, true]) func resumedMinoritySendsNoValuesUntilItHasMerged(usesUpdate: Bool) async throws {
-        try await withRegions(isolationTimeout: .seconds(10)) { regions in
-            // In a cluster of two, the peer with the lower ID keeps its lease.
-            let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
-            let options = CacheOptions.cacheOnly().with(acrossRegions: .values)
-            let caches = (peers + regions.us.peers).map { $0.cache("values", key: Int.self, value: String.self, options: options) }
-            let majority = caches[0]
-            let minority = caches[1]
-            let remote = caches[2]
-            let key = try #require((0..<50).first { peers[1].cluster.routing.isOwned(minority.untyped.descriptor.hash($0.keyBytes)) })
-            try await minority.set(key, "old")
-            try await ClusterClock.sleep(for: .seconds(40))  // Values wait until the slots' owners have been stable for a while.
-
-            try peers[0].setLink(to: peers[1], isBlocked: true)
-            try await waitUntilResumed([peers[0]])
-            try await majority.remove(key)
-            try await waitUntilResumed([peers[1]])
-            try await minority.expect(key, "old")
-            if usesUpdate {
-                try await minority.update(key) { (value: inout String?) -> Void in value?.append("er") }
-            } else {
-                _ = try await minority.touch(key, ttl: .seconds(3_600))
-            }
-            try await ClusterClock.sleep(for: .seconds(2))
-            try await remote.expect(key, nil)
-
-            try peers[0].setLink(to: peers[1], isBlocked: false)
-            try await regions.eu.settle()
-            try await minority.set(key, "merged")
-            try await eventually("the value arrives") { try await remote.get(key) == "merged" }
-        }
-    }
-
     @Test func mergeRemovesAnOverruledValueInTheOtherRegion() async throws {
-        try await withRegions(isolationTimeout: .seconds(10)) { regions in
+        try await withRegions { regions in
             let peers = regions.eu.peers.sorted { $0.cluster.me < $1.cluster.me }
             var options = CacheOptions.cacheOnly()
             options.acrossRegions = .values
@@ -503,14 +467,15 @@ import PeerCacheTestTraits
             try peers[0].setLink(to: peers[1], isBlocked: true)
             try await waitUntilResumed([peers[0]])
             try await waitUntilResumed([peers[1]])
-            try await minority.remove(1)
+            // The group that has resumed takes precedence in the merge, but not against a removal.
+            try await majority.remove(1)
             try await eventually("the logout arrives") { try await remote.get(1) == nil }
-            _ = try await majority.touch(1, ttl: .seconds(3_600))
+            _ = try await minority.touch(1, ttl: .seconds(3_600))
             try await eventually("the touched value arrives") { try await remote.get(1) == "session" }
 
             try peers[0].setLink(to: peers[1], isBlocked: false)
             try await regions.eu.settle()
-            try await majority.expect(1, nil)
+            try await minority.expect(1, nil)
             try await eventually("the merge's removal arrives", seconds: 5) { try await remote.get(1) == nil }
         }
     }

@@ -71,9 +71,8 @@ import PeerCacheTestTraits
             try await expect(caches, 0..<10, nil)
             try await cluster.divide([cluster.peers[0]])
             #expect(cluster.peers.map { $0.snapshot().memberCount } == [1, 2, 2])
-            for key in 0..<10 {
-                try await caches[0].set(key, "one")
-            }
+            #expect(cluster.peers.map(\.readiness.isReady) == [false, true, true])
+            await #expect(throws: PeerCacheError.self) { try await caches[0].set(0, "one") }
             try await expect(Array(caches[1...]), 0..<10, nil)
             for key in 0..<10 {
                 try await caches[1].set(key, "two")
@@ -81,12 +80,7 @@ import PeerCacheTestTraits
             try await expect([caches[2]], 0..<10, "two")
             try await cluster.heal()
             #expect(cluster.peers.map { $0.snapshot().memberCount } == [3, 3, 3])
-            // The later writes win.
-            for cache in caches {
-                for key in 0..<10 {
-                    #expect(try await cache.get(key) != "one", "key \(key)")
-                }
-            }
+            try await expect(caches, 0..<10, "two")
         }
     }
 

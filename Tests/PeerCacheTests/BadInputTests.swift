@@ -59,7 +59,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func peerWithMismatchedSettingsIsRejectedAndRunsAlone() async throws {
+    @Test func peerWithMismatchedSettingsIsRejectedAndNotReady() async throws {
         try await withCluster(of: 2) { peers in
             let address = try #require(peers[0].address)
             let wrongSecret = testConfiguration(seeds: [address]) { $0.security = .sharedSecret("not the secret of the others") }
@@ -77,11 +77,12 @@ import PeerCacheTestTraits
                     try await eventually("the refusal is logged") { log.lines.contains { $0.contains(advice) } }
                     let cache = foreignPeer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                     try await cache.expect(1, "row 1")
-                    #expect(foreignPeer.snapshot().memberCount == 1)
+                    // Only another cluster's address lets the peer found its own.
+                    #expect(foreignPeer.isAuthoritative == advice.contains("cluster"))
                     #expect(log.lines.filter { $0.contains(advice) }.count == 1)  // The rejection is logged once, not once per attempt.
                     let reasons = foreignPeer.readiness.reasons.joined()
-                    #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
-                    #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
+                    #expect(reasons.contains(address), "\(reasons)")
+                    #expect(reasons.contains(advice) != advice.contains("hashKey"), "\(reasons)")
                     // The admin page recognizes a rejected join by these words.
                     #expect(reasons.contains(" cannot be joined: ") == reasons.contains(advice), "\(reasons)")
                     foreignPeer.warnIfAlone()

@@ -20,7 +20,6 @@ import PeerCacheTestTraits
             "cluster": "shop", "bind": "[::1]:7700", "advertise": "cache.example.com:7701", "peers": "a:7600, b:7600",
             "secret": ConfigValue(.string("\(secret)\n"), isSecret: true),
             "memory": "128MB", "valueMax": "1 MB", "zone": "z", "name": "n", "region": "eu", "minimumPeers": 3,
-            "requiredPeers": 2,
             "otherRegion": "us=c:7600,d:7600", "tier": "redis://localhost:6379/0", "admin": "0.0.0.0:7601",
             "adminToken": "fedcba9876543210\r\n",
         ])
@@ -36,7 +35,6 @@ import PeerCacheTestTraits
         #expect(found.identity.name == "n")
         #expect(found.identity.region == "eu")
         #expect(found.minimumPeers == 3)
-        #expect(found.requiredPeers == 2)
         #expect("\(found.otherRegions)".contains(#"["c:7600", "d:7600"]"#))
         #expect(found.otherRegions.keys.contains("us"))
         #expect(found.tier != nil)

@@ -63,7 +63,7 @@ import Testing
     }
 
     /// Runs three peers. The first has lost the tier, has queued a value of the key that `body` receives, and has then lost its lease.
-    private func withCutOffOwner(isolationTimeout: Duration, _ body: ([CachePeer], Link, Int) async throws -> Void) async throws {
+    private func withCutOffOwner(_ body: ([CachePeer], Link, Int) async throws -> Void) async throws {
         let store = store
         let links = Lock<[Link]>([])
         let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
@@ -71,7 +71,6 @@ import Testing
             links.withLock { $0.append(link) }
             configuration.tier = .store(link)
             configuration.failureDetection = .fast
-            configuration.isolationTimeout = isolationTimeout
         }
         try await withCluster(of: 3, configure: configure) { peers in
             let caches = peers.map { cache($0) }
@@ -87,7 +86,7 @@ import Testing
             try await ClusterClock.sleep(for: .seconds(11))
             try setLinksOfFirstPeer(peers, areBlocked: true)
             defer { try? setLinksOfFirstPeer(peers, areBlocked: false) }
-            try await eventually("the lease has lapsed") { peers[0].engine.replicator.lease.lapse != nil }
+            try await eventually("the lease has lapsed") { peers[0].engine.replicator.lease.hasLapsed }
             try await body(peers, link, key)
         }
     }
@@ -98,13 +97,12 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func queuedValueDoesNotUndoARemovalByTheMajority(hasResumed: Bool) async throws {
-        try await withCutOffOwner(isolationTimeout: hasResumed ? .seconds(1) : .seconds(600)) { peers, link, key in
+        try await withCutOffOwner { peers, link, key in
             try await eventually("the majority has moved on", seconds: 60) { peers[1].snapshot().memberCount == 2 }
             try await ClusterClock.sleep(for: .seconds(2))
             try await cache(peers[1]).remove(key)
             if hasResumed {
-                let hash = cache(peers[0]).untyped.descriptor.hash(key.keyBytes)
-                try await eventually("the minority has resumed", seconds: 180) { peers[0].engine.replicator.isServing(hash) }
+                try await waitUntilResumed([peers[0]])
             }
             // The tier evicts the removal.
             store.drop(tierKey(key))
@@ -114,7 +112,7 @@ import Testing
     }
 
     @Test func withheldValueIsSentWhenThePartitionHeals() async throws {
-        try await withCutOffOwner(isolationTimeout: .seconds(600)) { peers, link, key in
+        try await withCutOffOwner { peers, link, key in
             try await reconnect(peers[0], over: link)
             #expect(valueInTier(key) == nil)
             try setLinksOfFirstPeer(peers, areBlocked: false)

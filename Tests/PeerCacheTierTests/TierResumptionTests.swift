@@ -41,23 +41,6 @@ import Testing
         }
     }
 
-    @Test func minorityReadsChangesFromAfterTheResumption() async throws {
-        try await withPartition { majority, minority, peer in
-            try await waitUntilResumed([peer])
-            for key in 1...2 {
-                try await minority.expect(key, "old")
-                try await majority.remove(key)
-                try await ClusterClock.sleep(for: .seconds(7))
-                try await minority.expect(key, nil)
-            }
-
-            // A background comparison that fails withholds nothing.
-            store.setMode(.fails)
-            try await ClusterClock.sleep(for: .seconds(7))
-            try await minority.expect(3, "old")
-        }
-    }
-
     @Test func minorityFollowsRemoveAll() async throws {
         try await withPartition { majority, minority, peer in
             try await majority.removeAll()
@@ -111,30 +94,6 @@ import Testing
             try await ClusterClock.sleep(for: .seconds(1))
             try await minority.expect(1, nil)
             try await minority.expect(3, "old")
-        }
-    }
-
-    @Test func touchDoesNotUndoAChangeFromAfterTheResumption() async throws {
-        try await withPartition { majority, minority, peer in
-            try await waitUntilResumed([peer])
-            try await majority.remove(1)
-            try await majority.set(2, "new")
-            var touched: [String?] = []
-            for key in 1...3 {
-                let value = try await minority.touch(key, ttl: .seconds(3_600))
-                touched.append(value)
-            }
-            #expect(touched == [nil, "new", "old"])
-            try await majority.expect(1, nil)
-        }
-    }
-
-    @Test func resumedMinorityReadsButDoesNotTouchDuringAnOutage() async throws {
-        try await withPartition { _, minority, peer in
-            try await waitUntilResumed([peer])
-            store.setMode(.fails)
-            try await expectError(.peerUnreachable) { _ = try await minority.touch(1, ttl: .seconds(3_600)) }
-            try await minority.expect(1, "old")
         }
     }
 

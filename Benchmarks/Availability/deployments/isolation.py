@@ -7,7 +7,7 @@ from .orchestrator import Orchestrator
 AGE_SECONDS_MAX = 5
 ROW = 0
 ROW_CHANGES = 3
-WARNING = "Cannot reach any discovered peer"
+WARNING = "This peer is not serving"
 # The warning is repeated every 30 seconds.
 WARNING_TIMEOUT_SECONDS = 45
 
@@ -20,10 +20,7 @@ def play_isolated(platform: Orchestrator, size: int) -> None:
     check_freshness(platform)
     for instance in instances:
         expect(platform, instance, "confirm", "error")
-        if platform.settings.required_peers > 1:
-            check_refusals(platform, instance)
-        else:
-            check_service(platform, instance)
+        check_refusals(platform, instance)
     await_warnings(platform, count=2)
     check_recovery(platform)
 
@@ -55,14 +52,6 @@ def check_freshness(platform: Orchestrator) -> None:
         platform.wait(AGE_SECONDS_MAX)
         for instance in platform.serving():
             expect(platform, instance, "read", str(version))
-
-
-def check_service(platform: Orchestrator, instance: Instance) -> None:
-    platform.report.expect(bool(instance.records("ready")), f"host {instance.host} is not ready")
-    session = f"session-{instance.host}"
-    expect(platform, instance, "login", "done", session)
-    platform.wait(AGE_SECONDS_MAX)
-    expect(platform, instance, "check", "present", session)
 
 
 def check_refusals(platform: Orchestrator, instance: Instance) -> None:

@@ -119,8 +119,6 @@ class Orchestrator:
             variables.append(f"PEERCACHE_TIER={self.redis.url}")
         if self.settings.redis is RedisRole.DURABLE_TIER:
             variables.append("PEERCACHE_TIER_DURABLE=true")
-        if self.settings.required_peers > 1:
-            variables.append(f"PEERCACHE_REQUIRED_PEERS={self.settings.required_peers}")
         return ["env", *variables, str(self._program), "--deployed"]
 
     def _supervise(self, pod: Pod, instance: Instance) -> None:

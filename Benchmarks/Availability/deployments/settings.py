@@ -34,7 +34,6 @@ class Settings:
     # If true, the instances reach Redis but not each other.
     is_isolated: bool = False
     is_throttled: bool = False
-    required_peers: int = 1
     redis: RedisRole = RedisRole.NONE
     memory: str = "64MB"
     # Ballast consists of reloadable values that give handoffs something to move.
@@ -79,7 +78,6 @@ VARIANTS = {
     "readydns": Variant("DNS lists only the instances that pass the health check", lambda base: replace(base, discovery="available pods")),
     "single": Variant("each instance lists only its loopback address", lambda base: replace(base, discovery="loopback")),
     "gated": Variant("the platform waits for `peer.readiness`", lambda base: replace(base, health_check="ready")),
-    "required2": Variant("`requiredPeers` is 2", lambda base: replace(base, required_peers=2)),
     "slowprobe": Variant("the health check takes 10 s to notice an instance", lambda base: replace(base, probe_delay_seconds=10)),
     "grace30": Variant("SIGKILL follows SIGTERM after 30 s", lambda base: replace(base, grace_seconds=30)),
     "throttled": Variant("every instance runs for 25 of every 100 ms", lambda base: replace(base, is_throttled=True)),

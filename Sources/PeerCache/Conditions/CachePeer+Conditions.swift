@@ -31,15 +31,13 @@ extension CachePeer {
         for member in health.sickMembers.keys {
             observations[.peer(member)] = .sickPeer(health[member], address: address(of: member))
         }
-        if let shortage = cluster.peerShortage {
-            observations[.clusterSize] = .peerShortage(shortage, address: address(of: cluster.me))
-        }
         observations[.valueFields] = .differingFields(in: fieldWatch.differingCaches(in: engine.caches), address: address(of: cluster.me))
         // An observer owns no keys, so it has neither a lease nor takeovers.
         guard !isObserver else { return observations }
 
-        if let lapse = engine.replicator.lease.lapse {
-            observations[.lease] = .lapsedLease(timeUntilIsolation: lapse.timeUntilIsolation, addresses: lapse.missingVoters.map(address))
+        if engine.replicator.lease.hasLapsed {
+            let missing = health.missingAddresses.withLock { $0 }
+            observations[.lease] = .lapsedLease(cluster.outage, missing: missing, hasJoined: cluster.lifecycle.hasJoined)
         }
         if let tier, !tier.isUp {
             observations[.tier] = .tierOutage(address: address(of: cluster.me))

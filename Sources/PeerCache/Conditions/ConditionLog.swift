@@ -24,13 +24,11 @@ enum ConditionLog {
         case .process:
             "This process is stalling; check for blocking calls in async code, CPU limits and swapping"
         case .lease:
-            "Ownership lease has lapsed, so this peer cannot serve its keys; check that the listed peers are running and reachable"
+            "This peer is not serving, so sessions and claims fail; \(Cluster.outageRemedy)"
         case .takeover:
             "Takeover is waiting for other peers; check that they are running and reachable"
         case .discovery:
             "Cannot reach any discovered peer, so loaded values are kept for at most 5 s; check the peer port and `discovery`"
-        case .clusterSize:
-            "Fewer members than `requiredPeers`, so sessions and claims fail; start more instances, or check the peer port and `discovery`"
         case .tier:
             nil
         case .valueFields:
@@ -47,13 +45,11 @@ enum ConditionLog {
         case .process:
             "This process is no longer stalling"
         case .lease:
-            "Ownership lease is held again"
+            "This peer is serving again"
         case .takeover:
             "Takeover is no longer waiting"
         case .discovery:
             "Normal caching has resumed, because this peer has joined other peers or no longer discovers an unreachable one"
-        case .clusterSize:
-            "The cluster has reached `requiredPeers`"
         case .tier:
             nil
         case .valueFields:

@@ -12,7 +12,6 @@ struct ConditionTracker: Sendable {
         case lease
         case takeover
         case discovery
-        case clusterSize
         case tier
         case valueFields
         case peer(PeerID)
@@ -23,7 +22,7 @@ struct ConditionTracker: Sendable {
             switch self {
             case .peer(let id), .loads(let id):
                 id
-            case .process, .lease, .takeover, .discovery, .clusterSize, .tier, .valueFields:
+            case .process, .lease, .takeover, .discovery, .tier, .valueFields:
                 nil
             }
         }

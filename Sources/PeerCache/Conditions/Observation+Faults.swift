@@ -49,10 +49,13 @@ extension ConditionTracker.Observation {
         return observation
     }
 
-    static func lapsedLease(timeUntilIsolation: TimeSpan, addresses: [String]) -> Self {
-        let seconds: Int = timeUntilIsolation / .seconds(1)
-        let reason = "it will resume without a majority in \(seconds) s at the earliest"
-        return Self(condition: Condition(.lapsedLease, addresses: addresses, reason: reason))
+    static func lapsedLease(_ reason: String, missing: [PeerAddress], hasJoined: Bool) -> Self {
+        let condition = Condition(.lapsedLease, addresses: missing.map(\.description), reason: reason)
+        var observation = Self(condition: condition, repeatsWarning: true)
+        if !hasJoined {
+            observation.persistence = missingPeerPersistence
+        }
+        return observation
     }
 
     static func loadOutlier(_ problem: LoadHistory.Problem, cache: String, address: String) -> Self {
@@ -71,11 +74,6 @@ extension ConditionTracker.Observation {
                 "\(first.address) cannot be joined: \(mismatch.advice)"
             }
         let condition = Condition(.inDoubt, addresses: unreached.map(\.address.description), reason: reason)
-        return Self(condition: condition, persistence: missingPeerPersistence, repeatsWarning: true)
-    }
-
-    static func peerShortage(_ reason: String, address: String) -> Self {
-        let condition = Condition(.peerShortage, addresses: [address], reason: reason)
         return Self(condition: condition, persistence: missingPeerPersistence, repeatsWarning: true)
     }
 

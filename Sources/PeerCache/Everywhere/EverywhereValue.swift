@@ -162,7 +162,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Advances the state machine and performs its effects. Called ten times per second and after every change.
     func step() {
         fallBackIfLocalLoadHangs()
-        let refreshIntervalMax: TimeSpan? = cluster.isInDoubt ? DoubtClearer.interval : nil
+        let refreshIntervalMax: TimeSpan? = cluster.isInDoubt || cluster.health.isCutOff ? DoubtClearer.interval : nil
         let (effects, obsoleteTasks) = state.withLock { state in
             state.machine.refreshIntervalMax = refreshIntervalMax
             let effects = advanceMachine(in: &state)
@@ -186,8 +186,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     private func advanceMachine(in state: inout State) -> [EverywhereMachine.Effect] {
-        // Until the peer has joined its cluster, load only if a caller needs the value now.
-        guard cluster.lifecycle.isRunning || state.machine.hasWaitingReloads || state.urgentWaiters > 0 else { return [] }
+        // While the peer is searching for its cluster, load only if a caller needs the value now.
+        let hasSearched = cluster.lifecycle.isRunning || cluster.health.isCutOff
+        guard hasSearched || state.machine.hasWaitingReloads || state.urgentWaiters > 0 else { return [] }
         Self.updateMembership(cluster.routing, &state.machine)
         let effects = state.machine.step(now: cluster.clock.now())
         for case .timeOut(let number) in effects {

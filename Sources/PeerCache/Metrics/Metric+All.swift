@@ -108,7 +108,7 @@ extension Metric {
         gauge("ready", "1 if the peer is ready, otherwise 0") { $0.unreadyReasons.all.isEmpty ? 1 : 0 },
         gauge("sick_peers", "Other peers that this peer finds slow, stalled or unreachable", counting: .sickPeer),
         gauge("process_stalled", "1 if this process or its thread pool is stalling, otherwise 0", counting: .stalledProcess),
-        gauge("lease_lapsed", "1 if this peer's ownership lease has lapsed, otherwise 0", counting: .lapsedLease),
+        gauge("lease_lapsed", "1 if this peer is outside the group that serves, otherwise 0", counting: .lapsedLease),
         gauge("in_doubt", "1 if this peer is alone and cannot reach the peers that discovery lists, otherwise 0", counting: .inDoubt),
         gauge("takeover_waiting", "1 if a takeover of keys is waiting for other peers, otherwise 0", counting: .waitingTakeover),
         Metric(

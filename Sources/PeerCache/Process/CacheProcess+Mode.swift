@@ -62,7 +62,6 @@ extension CacheProcess {
             configuration.tier = configuration.tier.map { _ in .store(MemoryTierStore()) }
             configuration.otherRegions = defaults.otherRegions
             configuration.minimumPeers = defaults.minimumPeers
-            configuration.requiredPeers = defaults.requiredPeers
         }
     }
 }

@@ -52,7 +52,6 @@ extension CachePeerConfiguration {
         configuration.tier = nil
         configuration.admin = nil
         configuration.minimumPeers = nil
-        configuration.requiredPeers = 1
         configuration.metricsFactory = NOOPMetricsHandler.instance
         configuration.logger[metadataKey: LogKey.region.rawValue] = "\(region)"
         return configuration

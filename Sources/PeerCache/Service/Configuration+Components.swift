@@ -116,6 +116,9 @@ extension CachePeerConfiguration {
         gossip.isObserver = role == .observer
         gossip.usesTunnels = true
         gossip.expectsOwnAddressInDiscovery = discovery.isDNS && role == .peer
+        if case .peers(let addresses) = discovery.kind {
+            gossip.fixedListLength = Set(addresses).count
+        }
         gossip.expectsOtherClustersInDiscovery = isInDevelopmentMode
         // Connect to every peer, because any peer can own the key of a call.
         gossip.fullMeshMax = Self.fullMeshMax

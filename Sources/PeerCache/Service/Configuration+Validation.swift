@@ -18,7 +18,6 @@ extension CachePeerConfiguration {
 
     private static let requestTimeoutMin = Duration.milliseconds(10)
     private static let requestTimeoutMax = Duration.seconds(60)
-    private static let isolationTimeoutMax = Duration.hours(24)
     private static let leaveGraceMax = Duration.seconds(300)
     private static let handOverTimeoutMax = Duration.seconds(600)
     private static let strictResetMin = Duration.seconds(1)
@@ -162,14 +161,6 @@ extension CachePeerConfiguration {
             advice: "use \(Self.requestTimeoutMin.millisecondsRoundedUp) ms...\(Self.requestTimeoutMax.components.seconds) s"
         )
 
-        let isolationTimeoutRange = Duration.zero...Self.isolationTimeoutMax
-        try check(
-            isolationTimeoutRange.contains(isolationTimeout),
-            property: "isolationTimeout",
-            value: isolationTimeout,
-            advice: "use 0...\(describeHours(Self.isolationTimeoutMax))"
-        )
-
         try checkRange(of: "leaveGrace", value: leaveGrace, limit: Self.leaveGraceMax)
         try checkRange(of: "handOverTimeout", value: handOverTimeout, limit: Self.handOverTimeoutMax)
     }
@@ -183,12 +174,6 @@ extension CachePeerConfiguration {
             advice: "use \(rates.lowerBound) bytes...\(describeSize(rates.upperBound)), for example .megabytes(32)"
         )
 
-        try check(
-            Self.peerCountRange.contains(requiredPeers),
-            property: "requiredPeers",
-            value: requiredPeers,
-            advice: "use \(Self.peerCountRange)"
-        )
         if let minimumPeers {
             try check(
                 Self.peerCountRange.contains(minimumPeers),

@@ -46,7 +46,7 @@ extension CachePeerConfiguration.Discovery {
             return { try await AddressResolver.services(of: name) }
         case .custom(let source):
             return {
-                let texts = try await source.value.peers()
+                let texts = try await withTaskExecutorPreference(LibraryExecutor.application) { try await source.value.peers() }
                 let addresses = texts.compactMap { PeerAddress($0) }
                 let found = try await AddressResolver.addresses(of: addresses)
                 guard let invalid = texts.first(where: { PeerAddress($0) == nil }) else { return found }

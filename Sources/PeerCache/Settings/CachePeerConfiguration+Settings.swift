@@ -32,7 +32,6 @@ extension CachePeerConfiguration {
         identity.region = settings.identifier("region") ?? ""
         otherRegions = try settings.otherRegions
         minimumPeers = try settings.number("minimumPeers", 1...65_535)
-        requiredPeers = try settings.number("requiredPeers", 1...65_535) ?? 1
     }
 
     private mutating func readSecurity(from settings: Settings) throws(PeerCacheError) {

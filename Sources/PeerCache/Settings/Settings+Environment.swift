@@ -11,7 +11,7 @@ extension Settings {
         "bind", "advertise", "peers", "dns", "cluster", "name", "zone", "role", "minimumPeers", "secret", "secretFile", "acceptedSecret",
         "acceptedSecretFile", "hashKey", "hashKeyFile", "tlsCertificate", "tlsKey", "tlsRoots", "tlsNames", "memory", "valueMax", "admin",
         "adminToken", "adminTokenFile", "tier", "tierRoots", "tierDurable", "region", "otherRegion", "redis", "redisPassword",
-        "redisPasswordFile", "databases", "copies", "ttl", "hideKeys", "logLevel", "requiredPeers", "release",
+        "redisPasswordFile", "databases", "copies", "ttl", "hideKeys", "logLevel", "release",
     ]
 
     /// The variables that this package's manifest, scripts and tests use. Each entry is a prefix: `BENCH` covers `PEERCACHE_BENCH_SECRET`.

@@ -22,7 +22,7 @@ extension ClusterStatus {
         let urgent = problems.filter { $0.level == .wrong }
         var transient = problems.filter { $0.level != .wrong }
         // Without enough peers, these problems do not resolve by themselves, so "Nothing to do" would contradict the urgent remedy.
-        if mayBePartitioned || hasLapsedLease || hasPeerShortage {
+        if mayBePartitioned || hasLapsedLease {
             for index in transient.indices {
                 transient[index].remedy = ""
             }

@@ -8,7 +8,6 @@ package struct Condition: Codable, Sendable, Hashable {
         package static let waitingTakeover = Kind(rawValue: "waitingTakeover")
         package static let loadOutlier = Kind(rawValue: "loadOutlier")
         package static let inDoubt = Kind(rawValue: "inDoubt")
-        package static let peerShortage = Kind(rawValue: "peerShortage")
         package static let tierOutage = Kind(rawValue: "tierOutage")
         package static let differingFields = Kind(rawValue: "differingFields")
 

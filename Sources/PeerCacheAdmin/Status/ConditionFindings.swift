@@ -8,25 +8,13 @@ extension ClusterStatus {
 
     var conditionFindings: [Finding] {
         let findings = [
-            peersInDoubt, peerShortage, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers,
+            peersInDoubt, tierOutage, lapsedLeases, stalledProcesses, sickPeers, waitingTakeovers, loadOutliers,
             differingFields,
         ]
         return findings.compactMap { $0 }
     }
 
     var hasLapsedLease: Bool { !reports(of: .lapsedLease).isEmpty }
-
-    var hasPeerShortage: Bool { !reports(of: .peerShortage).isEmpty }
-
-    private var peerShortage: Finding? {
-        let reports = reports(of: .peerShortage)
-        guard !reports.isEmpty else { return nil }
-        return .wrong(
-            title: "The cluster has too few members",
-            detail: "Sessions and claims fail, and no singleton runs. \(reasons(in: reports))",
-            remedy: "Start more instances. If they are running, check that the peer port is open and that discovery lists unready ones."
-        )
-    }
 
     private var tierOutage: Finding? {
         let reports = reports(of: .tierOutage)
@@ -102,9 +90,9 @@ extension ClusterStatus {
         let reports = reports(of: .lapsedLease)
         guard !reports.isEmpty else { return nil }
         return .wrong(
-            title: title(for: reports, singular: "has lost its ownership lease", plural: "peers have lost their ownership leases"),
-            detail: "Calls without a fallback fail. \(reasons(in: reports))",
-            remedy: "Restart \(Finding.list(addresses(in: reports))), or repair the network."
+            title: title(for: reports, singular: "is not serving", plural: "peers are not serving"),
+            detail: "Sessions and claims fail there, and no singleton runs. \(reasons(in: reports))",
+            remedy: "Start the missing instances or open the peer port to them. Check that discovery lists all of them, and no retired one."
         )
     }
 

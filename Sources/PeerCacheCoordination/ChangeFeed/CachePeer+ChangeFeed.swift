@@ -62,7 +62,7 @@ extension CachePeer {
         let table = FeedTable(options: options, monitor: monitor, describeError: describeError, queries: queries)
         let source = FeedSource(table: table, database: database)
         // An interrupted batch stays in the table for the next holder, so a shutdown need not wait for it.
-        var singleton = singleton("feed:\(name)", requiresMajority: true, shutdownTimeout: .zero) {
+        var singleton = singleton("feed:\(name)", shutdownTimeout: .zero) {
             try await monitor.role.hold(options: table.options)
         }
         singleton.workExecutor = { LibraryExecutor.current }

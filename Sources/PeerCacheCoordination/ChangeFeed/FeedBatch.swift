@@ -55,7 +55,6 @@ struct FeedBatch {
                     try await cache.invalidator.invalidateAllConfirmed()
                     try await cache.checkCanConfirmTier()
                 }
-                try checkMemberCount(of: peer)
             } catch {
                 monitor.unconfirmed(rowCount: ids.count, cache: target.cache, error: error)
                 return []
@@ -67,15 +66,6 @@ struct FeedBatch {
                 monitor.unconfirmed(rowCount: ids.count - confirmed.count, cache: target.cache, error: error)
             }
             return confirmed
-        }
-
-        /// A minority that has resumed as a separate cluster must leave the rows in the table for the majority.
-        private func checkMemberCount(of peer: CachePeer) throws {
-            guard let minimum = peer.minimumPeers, let view = peer.cluster.routing.view else { return }
-            let count = view.members.count { $0.status.isPlaced }
-            guard count >= minimum else {
-                throw PeerCacheError(.quorumUnavailable, "The member count is \(count), but minimumPeers is \(minimum).")
-            }
         }
     }
 

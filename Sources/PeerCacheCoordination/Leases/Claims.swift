@@ -61,7 +61,6 @@ extension CachePeer {
 
     private func storeClaim(_ name: String, for duration: Duration, as claimant: UInt64, willWrite: () -> Void) async throws -> Int64? {
         try await claimRecords.updateIdempotently(name, ttl: duration) { record -> LeaseChange<Int64?> in
-            try cluster.checkMayAcquireLeases()
             // Our own record means that an earlier attempt was stored but not acknowledged.
             guard record == nil || record?.claimant == claimant else {
                 return .keep(nil)

@@ -17,17 +17,6 @@ extension CachePeer {
 }
 
 extension Cluster {
-    /// Throws if this peer is alone only because it could not find or join its cluster. Other instances probably hold the leases then.
-    /// Call this inside the update, which runs only after the search for the cluster has ended.
-    func checkMayAcquireLeases() throws {
-        switch lifecycle.transport?.bootstrapStatus {
-        case nil, .searching, .unlisted, .foreign(_, .cluster):
-            break
-        case .undiscovered, .foreign:
-            throw EngineError(.peerUnreachable, "This peer could not find or join its cluster. See its readiness and its log.")
-        }
-    }
-
     /// Returns a token for a new holder. It is based on the cluster's clock, so tokens keep increasing even if the previous record is lost.
     func fencingToken(above previous: LeaseRecord?) -> Int64 {
         let reading = Int64(clamping: clock.nextReading(above: .zero).rawValue)

@@ -24,10 +24,8 @@ struct LeaseWatcher {
     private var changedAt = MonotonicTime.zero
     /// How far a test had advanced the clock when the holder was last a member.
     private var advancedWhilePresent = TimeSpan.zero
-    /// Whether the survivor of a two-instance cluster may be running the work without a stored lease. It is nil before the first read.
-    var mayHaveSurvivor: Bool?
-    /// The time since which the key's owner has served every update of this instance.
-    private var servedSince: MonotonicTime?
+    /// The time before which a holder in another group may still be running the work, without a record in this group.
+    private var otherGroupEndsAt = MonotonicTime.distantPast
     private var firstReadAt: MonotonicTime?
     /// The role of the latest holder. This outlasts the loss of the record.
     private var lastRole = Role.unknown
@@ -48,7 +46,7 @@ struct LeaseWatcher {
             lastRole = stored.isRestricted == true ? .restrictedObserver : .intended
         }
 
-        guard !yieldsToMembers else { return false }
+        guard !yieldsToMembers, now + advanced >= otherGroupEndsAt else { return false }
         guard let holder else { return true }
         // A test's manual clock shortens the wait only after the holder has gone. Otherwise every advance would start a second copy.
         if advanced != advancedWhilePresent, cluster.member(holder)?.status.isPresent == true {
@@ -69,10 +67,6 @@ struct LeaseWatcher {
         if let stored {
             let isFree = stored.isReleased || stored.claimant == claimant
             holder = isFree ? nil : stored.peer
-            // If the record has changed, leases are being stored again, so no instance runs without a stored lease.
-            if record != nil {
-                mayHaveSurvivor = false
-            }
         }
         if stored?.token != record?.token {
             advancedWhilePresent = advanced
@@ -101,30 +95,14 @@ struct LeaseWatcher {
         return now - unchangedSince >= SingletonLease.observerDelay
     }
 
-    /// Returns whether a survivor has had time to store its lease or to cancel its work. Call this inside the update.
-    mutating func hasWaitedForSurvivor(in cluster: Cluster) -> Bool {
-        let now = ClusterClock.monotonicNow + cluster.clock.advancedTime
-        let since = servedSince ?? now
-        servedSince = since
-        return mayHaveSurvivor != true || now - since >= SingletonLease.takeoverDelay
-    }
-
-    mutating func restartWaitForSurvivor() {
-        servedSince = nil
+    /// Call this regularly. While this peer's group does not serve, another group may grant the lease.
+    mutating func noteOutage(of cluster: Cluster) {
+        guard cluster.health.isCutOff else { return }
+        otherGroupEndsAt = ClusterClock.monotonicNow + cluster.clock.advancedTime + SingletonLease.takeoverDelay
     }
 }
 
 extension Cluster {
-    /// Whether a member is suspected, or was declared dead for not responding within `duration`.
-    func hasLostMember(within duration: Duration) -> Bool {
-        let start = now.clock.earlier(by: TimeSpan(duration))
-        guard let view = routing.view else { return false }
-        return view.members.contains { member in
-            let diedRecently = member.cause == .silent && member.since > start
-            return member.status == .suspect || diedRecently
-        }
-    }
-
     fileprivate func member(_ id: String) -> Member? {
         routing.view?.members.first { $0.record.id.description == id }
     }

@@ -5,7 +5,7 @@ public import ServiceLifecycle
 /// A service that runs some work on one instance of the cluster at a time. Run it on every instance.
 ///
 /// The instance that holds the singleton's lease runs the work, and the others wait to take over. This is not a lock: the work can run
-/// twice, for example if two instances cannot reach each other. Use ``SingletonLease/token`` to protect writes that must not overlap.
+/// twice, for example if its instance is paused. Use ``SingletonLease/token`` to protect writes that must not overlap.
 public struct Singleton: Service, Sendable {
     /// How often a waiting instance reads the lease, and how often the holder checks that its lease is still valid.
     private static let pollInterval = TimeSpan.milliseconds(250)
@@ -13,8 +13,6 @@ public struct Singleton: Service, Sendable {
     private static let restartDelay = Duration.seconds(5)
     /// How long cancelled work may continue before a warning is logged, and a shutdown continues without it.
     private static let cancellationTimeout = Duration.seconds(2)
-    /// A survivor may exist if a member was lost within the peer's `isolationTimeout` plus this margin.
-    private static let survivorMargin = Duration.seconds(30)
 
     /// Why the holder stopped running the work.
     private enum Ending: Sendable {
@@ -93,6 +91,7 @@ public struct Singleton: Service, Sendable {
         var watcher = LeaseWatcher(isRestricted: isRestrictedObserver)
         while !isShuttingDown {
             var delay = Self.pollInterval.duration
+            watcher.noteOutage(of: cluster)
             if !isPeerStopping, mayCompete(), let lease = await acquire(&watcher) {
                 // The application's threads may be blocked, and the work must still be cancelled and the lease released.
                 let claimant = watcher.claimant
@@ -134,22 +133,7 @@ public struct Singleton: Service, Sendable {
         return record
     }
 
-    /// How long the other instance has been unresponsive. It is nil unless this peer has lost its majority in a cluster of
-    /// two, and may run the work without storing a lease.
-    private var timeAlone: TimeSpan? {
-        guard cluster.requiredPeers == 1 else { return nil }
-        guard !settings.requiresMajority, let partner = peer.engine.replicator.lease.lostPartner else { return nil }
-        // A replacement for the lost instance can store the lease if it owns the key.
-        let owner = cluster.routing.owner(records.untyped.descriptor.hash(Array(name.utf8)))
-        guard owner == cluster.me || owner == partner.id else { return nil }
-        return partner.unresponsiveFor
-    }
-
     private func acquire(_ watcher: inout LeaseWatcher) async -> SingletonLease? {
-        if let timeAlone {
-            return acquireWithoutMajority(timeAlone: timeAlone, above: watcher.record)
-        }
-
         var mayHaveWritten = false
         do {
             let shouldTry = try await poll(&watcher)
@@ -157,11 +141,7 @@ public struct Singleton: Service, Sendable {
 
             let requestedAt = ClusterClock.continuousNow
             return try await records.updateIdempotently(name) { record in
-                try cluster.checkMayAcquireLeases()
-                // Both calls update the watcher, so neither may be skipped.
-                let isFree = watcher.mayAcquire(record, in: cluster)
-                let hasWaited = watcher.hasWaitedForSurvivor(in: cluster)
-                guard hasWaited, isFree else {
+                guard watcher.mayAcquire(record, in: cluster) else {
                     return .keep(nil)
                 }
                 let token = cluster.fencingToken(above: record)
@@ -171,7 +151,6 @@ public struct Singleton: Service, Sendable {
                 return .write(new, SingletonLease(token: new.token, requestedAt: requestedAt))
             }
         } catch {
-            watcher.restartWaitForSurvivor()
             log(.debug, "Cannot acquire the singleton's lease; retrying", error)
             // The record may have been stored despite the error. Release it, so that other instances need not wait for it to expire.
             if mayHaveWritten {
@@ -179,20 +158,6 @@ public struct Singleton: Service, Sendable {
             }
             return nil
         }
-    }
-
-    /// Takes the lease without storing it, once the only other instance has been unresponsive for long enough.
-    private func acquireWithoutMajority(timeAlone: TimeSpan, above previous: LeaseRecord?) -> SingletonLease? {
-        guard timeAlone >= SingletonLease.survivorDelay else { return nil }
-        do {
-            try cluster.checkMayAcquireLeases()
-        } catch {
-            return nil
-        }
-
-        log(.warning, "The only other instance is not responding; starting the singleton although it may still be running there")
-        let token = cluster.fencingToken(above: previous)
-        return SingletonLease(token: token, requestedAt: ClusterClock.continuousNow, wasGranted: false)
     }
 
     /// Reads the lease's record, and returns whether to try to acquire the lease.
@@ -206,24 +171,17 @@ public struct Singleton: Service, Sendable {
             // The record never expires, so it would otherwise stop the work forever.
             record = nil
         }
-        if watcher.mayHaveSurvivor == nil {
-            let recently = peer.engine.replicator.lease.isolationTimeout + Self.survivorMargin
-            watcher.mayHaveSurvivor = !settings.requiresMajority && cluster.hasLostMember(within: recently)
-        }
-
         let seemsFree = watcher.mayAcquire(record, in: cluster)
         if watcher.isAbandonedByMembers {
             status.warnOnce(.abandonedByMembers)
         }
-        // If a survivor may exist, try in any case, because the wait for it is measured inside the update.
-        return seemsFree || watcher.mayHaveSurvivor == true
+        return seemsFree
     }
 
     /// Renews the lease until it is lost or the task is cancelled.
     private func keepRenewing(_ lease: SingletonLease, as claimant: UInt64) async {
         var own = LeaseRecord(peer: peer.id, claimant: claimant, token: lease.token, isRestricted: isRestrictedObserver)
         var delay = SingletonLease.renewalInterval
-        var isStored = lease.wasGranted
         while true {
             do {
                 try await ClusterClock.sleep(for: delay)
@@ -235,11 +193,6 @@ public struct Singleton: Service, Sendable {
             own.renewals += 1
             own.feed = feedCoverage()
             let requestedAt = ClusterClock.continuousNow
-            // Without a majority, the lease cannot be stored. Extend it locally for as long as the other instance stays unresponsive.
-            if !isStored, timeAlone != nil {
-                lease.renewed(requestedAt: requestedAt)
-                continue
-            }
             do {
                 // Overwrite a missing or older record. If two holders meet after a partition, the one with the higher token must continue,
                 // because a database that checks tokens already rejects the other.
@@ -254,7 +207,6 @@ public struct Singleton: Service, Sendable {
                     return
                 }
                 lease.renewed(requestedAt: requestedAt)
-                isStored = true
                 delay = SingletonLease.renewalInterval
             } catch {
                 log(.debug, "Cannot renew the singleton's lease; retrying", error)
@@ -265,10 +217,6 @@ public struct Singleton: Service, Sendable {
 
     /// Marks this instance's record as released. The unstructured task ignores the caller's cancellation.
     private func release(as claimant: UInt64) async {
-        // Without a majority, the record cannot be written.
-        if timeAlone != nil {
-            return
-        }
         let release = Task(executorPreference: LibraryExecutor.current) {
             try await records.updateIdempotently(name) { record -> LeaseChange<Void> in
                 guard var record, record.claimant == claimant else {

@@ -8,8 +8,6 @@ public final class SingletonLease: Sendable {
     /// How long another instance must see no renewal before it takes over. The difference from `validity` gives cancelled work
     /// time to end.
     static let takeoverDelay = TimeSpan.seconds(11)
-    /// How long the survivor of two instances waits before it runs the work without a majority.
-    static let survivorDelay = TimeSpan.seconds(13)
     /// How long an observer waits for a member to take a lease before it treats the lease as unused.
     /// A command such as a migration usually ends sooner.
     static let observerDelay = TimeSpan.seconds(60)
@@ -18,15 +16,12 @@ public final class SingletonLease: Sendable {
     /// The fencing token, which is higher than the token of every earlier holder. Store it with the work's writes, and make the database
     /// reject writes with a lower token.
     public let token: Int64
-    /// Whether the cluster granted the lease. If not, the survivor of two instances took it, and stores it as soon as it can.
-    let wasGranted: Bool
     private let validUntil: Atomic<MonotonicTime>
 
     /// - Parameter requestedAt: The value of `ClusterClock.continuousNow` before the record was written. That clock includes
     ///   suspensions of the machine, during which the other instances keep counting.
-    init(token: Int64, requestedAt: MonotonicTime, wasGranted: Bool = true) {
+    init(token: Int64, requestedAt: MonotonicTime) {
         self.token = token
-        self.wasGranted = wasGranted
         validUntil = Atomic(requestedAt + Self.validity)
     }
 

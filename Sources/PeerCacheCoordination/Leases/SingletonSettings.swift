@@ -4,6 +4,5 @@ struct SingletonSettings: Equatable, Sendable {
     static let defaultShutdownTimeout = Duration.seconds(2)
     static let shutdownTimeoutMax = Duration.seconds(3600)
 
-    let requiresMajority: Bool
     let shutdownTimeout: Duration
 }

@@ -6,13 +6,11 @@ package final class CallPreconditions: Sendable {
     private let cluster: Cluster
     private let lifecycle: PeerLifecycle
     private let cache: CacheDescriptor
-    private let requiresOtherPeers: Bool
 
     init(cluster: Cluster, cache: CacheDescriptor) {
         self.cluster = cluster
         lifecycle = cluster.lifecycle
         self.cache = cache
-        requiresOtherPeers = cluster.requiredPeers > 1
     }
 
     /// Waits until the peer has started. The wait counts against the call's timeout.
@@ -24,12 +22,10 @@ package final class CallPreconditions: Sendable {
             throw failure
         }
         if lifecycle.isRunning {
-            try checkRequiredPeers()
             return .distantFuture
         }
         let deadline = cluster.makeDeadline().time
         try await lifecycle.waitUntilStarted()
-        try checkRequiredPeers()
         return max(deadline, ClusterClock.monotonicNow + Self.timeAfterStartMin)
     }
 
@@ -49,12 +45,6 @@ package final class CallPreconditions: Sendable {
     package func prepareSteps() async throws -> MonotonicTime {
         let deadlineAfterWait = try await prepare()
         return min(deadlineAfterWait, cluster.makeDeadline().time)
-    }
-
-    /// A group that is too small cannot tell what the missing instances have stored or removed.
-    private func checkRequiredPeers() throws {
-        guard requiresOtherPeers, cache.failsClosed, let shortage = cluster.peerShortage else { return }
-        throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": \(shortage). Start more instances, or check the peer port.")
     }
 
     func checkSize(_ value: ByteBuffer) throws {

@@ -72,7 +72,10 @@ package struct KeyRouter {
     }
 
     package var noOwnerError: EngineError {
-        EngineError(
+        if cluster.health.isCutOff {
+            return EngineError(.peerUnreachable, cluster.explain("No peer owns any slots."))
+        }
+        return EngineError(
             .peerUnreachable,
             cluster.isObserver
                 ? "This observer has not found any peer of the cluster. Check `discovery`."

@@ -7,13 +7,6 @@ extension KeyOwner {
     /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is
     /// `nil`.
     package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0, callerCanLoad: Bool = false) async -> VersionedValue? {
-        if checksTierBeforeUpdates {
-            let hasAnswered = await discardValueIfSuperseded(at: key)
-            if !hasAnswered, cache.requiresTier, !callerCanLoad {
-                updateQueue.release(key.bytes, updateLock)
-                return nil
-            }
-        }
         // Read the stamp before the value. If the stamp is unchanged when the update is written, no other write came in between.
         let latestStamp = entries.knownStamp(key)
         if replicator.admitRequest(for: key.hash, cluster.routing), !replicator.resumption.withholdsValues(of: cache) {

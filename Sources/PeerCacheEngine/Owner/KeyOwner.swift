@@ -53,6 +53,9 @@ package final class KeyOwner: Sendable {
         case refused
     }
 
+    /// Whether another group of peers may have changed this cache's keys without this peer.
+    package var mayHaveMissedChanges: Bool { !replicator.lease.isHeld || replicator.resumption.withholdsValues(of: cache) }
+
     /// Reads a key from the local store, if this peer serves the key's slot.
     /// - Parameter lookUp: Reads the value from the local store, in the form that the caller needs.
     @inline(__always)  // Otherwise, every remote hit copies its request into the closure. Measured with the `rpc` benchmark.

@@ -8,7 +8,7 @@ extension Cluster {
     }
 
     /// Returns the response that renews another peer's ownership lease. It also tells that peer if it is sick (``SicknessReports``).
-    func grantRenewal(_ message: IncomingMessage) -> Response {
+    func grantRenewal(_ message: IncomingMessage, with answer: RenewalAnswer) -> Response {
         let connection = message.reply.connection
         let routing = routing
         // A stalled pool would otherwise go unnoticed while no call waits for the peer's loaders.
@@ -18,6 +18,6 @@ extension Cluster {
         let duration = SicknessReports.report(to: connection.peer, sickMembers: health.sickMembers) { member in
             routing.placement.index(of: member) != nil
         }
-        return .renewed(isCutOff: health.isCutOff, sickFor: duration ?? .zero)
+        return .renewed(answer, isCutOff: health.isCutOff, sickFor: duration ?? .zero)
     }
 }

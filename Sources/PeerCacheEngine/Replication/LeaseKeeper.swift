@@ -4,8 +4,9 @@ package final class LeaseKeeper: Sendable {
         var lease: OwnershipLease
         var schedule = RenewalSchedule()
         var isPermanent = false
-        /// The lease generation in which this peer last logged that it was isolated.
-        var loggedGeneration: UInt64 = 0
+        /// Whether this peer has finished its search, but may neither join nor found a group yet.
+        var isAwaitingAdmission = false
+        var nextLookupAt = MonotonicTime.distantPast
         /// For how long renewals have failed to restore contact with the majority. A pause of this process does not count.
         var cutOffTime = TimeSpan.zero
     }
@@ -13,7 +14,7 @@ package final class LeaseKeeper: Sendable {
     private let state: Lock<State>
     let duration: Duration
     private let writeDuration: Duration
-    package let isolationTimeout: Duration
+    private let resumeDelay: TimeSpan
     /// The time at which reads must stop.
     private let validUntil = Atomic<MonotonicTime>(.zero)
     /// The time at which writes must stop.
@@ -29,12 +30,12 @@ package final class LeaseKeeper: Sendable {
     /// What the voters have said about this peer's health in their renewals.
     let sicknessReports = Lock(SicknessReports())
 
-    init(cluster: Cluster, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
+    init(cluster: Cluster, duration: Duration, writeDuration: Duration, resumeDelay: TimeSpan) {
         self.duration = duration
         self.writeDuration = min(writeDuration, duration)
-        self.isolationTimeout = isolationTimeout
+        self.resumeDelay = resumeDelay
         self.cluster = cluster
-        let lease = OwnershipLease(me: cluster.me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
+        let lease = OwnershipLease(me: cluster.me, duration: duration, writeDuration: writeDuration, resumeDelay: resumeDelay)
         state = Lock(State(lease: lease))
     }
 
@@ -74,14 +75,14 @@ package final class LeaseKeeper: Sendable {
     /// Whether writes have stopped, but would resume without a takeover if a renewal arrived.
     var isAwaitingRenewal: Bool { !allowsWrites && state.withLock { $0.lease.status != .lapsed } }
 
-    /// The cause and the minimum remaining time of a lapse, or `nil` if the lease has not lapsed.
-    package var lapse: (missingVoters: [PeerID], timeUntilIsolation: TimeSpan)? {
-        state.withLock { $0.lease.lapse(now: ClusterClock.monotonicNow) }
+    /// Whether this peer has finished its search, and is not part of a group that serves.
+    package var hasLapsed: Bool {
+        let hasJoined = cluster.lifecycle.hasJoined
+        return state.withLock { !$0.isPermanent && (hasJoined ? $0.lease.status == .lapsed : $0.isAwaitingAdmission) }
     }
 
-    /// The other peer of a cluster of two, if losing it has made the lease lapse.
-    package var lostPartner: (id: PeerID, unresponsiveFor: TimeSpan)? {
-        state.withLock { $0.lease.lostPartner(now: ClusterClock.monotonicNow) }
+    func answer(to peer: PeerID) -> RenewalAnswer {
+        state.withLock { $0.lease.answer(to: peer, now: ClusterClock.monotonicNow) }
     }
 
     /// Whether this peer is in a minority and `other` is unresponsive. In that case, writes to `other` are rejected instead of being sent.
@@ -107,7 +108,7 @@ package final class LeaseKeeper: Sendable {
     package func startOver(as me: PeerID) {
         state.withLock { state in
             state = State(
-                lease: OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
+                lease: OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, resumeDelay: resumeDelay)
             )
             publish(state)
         }
@@ -158,6 +159,31 @@ package final class LeaseKeeper: Sendable {
         cluster.health.isCutOff = state.lease.isCutOff && state.cutOffTime > CutOffMembers.grace
     }
 
+    // MARK: Admission
+
+    /// Waits until this peer has finished its search, and may join or found a group (`one-group.md, "Starting"`).
+    /// - Returns: `false` if the task was cancelled first.
+    package func waitForAdmission(_ transport: PeerTransport) async -> Bool {
+        guard !cluster.isObserver else { return true }
+        defer { state.withLock { $0.isAwaitingAdmission = false } }
+        return await cluster.changes.wait {
+            // A peer that is stopped during its search must not found a group.
+            guard case .discovering = cluster.lifecycle.currentPhase else { return false }
+            let isSearching = transport.isSearching
+            let mayStart = !isSearching && isAdmitted(transport)
+            state.withLock { $0.isAwaitingAdmission = !isSearching && !mayStart }
+            return mayStart
+        }
+    }
+
+    private func isAdmitted(_ transport: PeerTransport) -> Bool {
+        let hasServingMember = state.withLock { $0.lease.isAdmitted(now: ClusterClock.monotonicNow) }
+        guard !hasServingMember, let census = transport.census else { return true }
+        // An owner belongs to an existing group, which may be a minority.
+        let knowsOwner = transport.view?.placed.contains { $0.id != cluster.me } ?? false
+        return !knowsOwner && census.allowsFounding
+    }
+
     // MARK: Renewals
 
     /// Sends renewals until the task is cancelled. It uses an event loop, so that busy application tasks cannot make the lease lapse.
@@ -184,19 +210,9 @@ package final class LeaseKeeper: Sendable {
         }
     }
 
-    private func logIsolation(to logger: Logger) {
-        let isNew = state.withLock { state in
-            guard state.lease.status == .heldInIsolation, state.loggedGeneration != state.lease.generation else { return false }
-            state.loggedGeneration = state.lease.generation
-            return true
-        }
-        guard isNew else { return }
-        logger.notice("Continuing without a majority of the cluster; if the other peers return, their values replace those written here")
-    }
-
     private func sendRenewals() {
+        followDiscovery()
         checkContact()
-        logIsolation(to: cluster.logger)
 
         let pace = takeWantedPace()
         let sentAt = ClusterClock.monotonicNow
@@ -205,7 +221,7 @@ package final class LeaseKeeper: Sendable {
         let deadline = sentAt + TimeSpan(duration)
         // Only the `writing` pace has time to spare, because it leaves 400 ms of the write lease.
         let timing: WriteTiming = round.pace == .writing ? .deferrable : .immediate
-        for voter in round.voters {
+        for voter in round.voters + state.withLock({ $0.lease.otherAskedMembers }) {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each
             // renewal has a deadline, so renewals cannot pile up.
@@ -215,11 +231,36 @@ package final class LeaseKeeper: Sendable {
         }
     }
 
+    /// Keeps the lookups and the census current while instances are missing.
+    private func followDiscovery() {
+        guard let transport = cluster.lifecycle.transport else { return }
+        let now = ClusterClock.monotonicNow
+        let (needsLookups, isDue, remembersLostMember) = state.withLock { state in
+            let isDue = now >= state.nextLookupAt
+            let needsLookups = state.isAwaitingAdmission || state.lease.needsLookups
+            let remembersLostMember = isDue && state.lease.remembersLostMember
+            if isDue, needsLookups || remembersLostMember {
+                state.nextLookupAt = now + Arbiter.lookupInterval
+            }
+            return (needsLookups, isDue, remembersLostMember)
+        }
+        if needsLookups, isDue {
+            transport.requestDiscovery()
+        }
+        if needsLookups || remembersLostMember {
+            let census = transport.census
+            state.withLock { $0.lease.record(census, now: now) }
+        }
+    }
+
     /// Ticks the lease, and reports every disconnected voter to it, including the voters that are not asked in this round.
     private func checkContact() {
         let hasJoined = cluster.lifecycle.hasJoined
         state.withLock { state in
-            state.cutOffTime = hasJoined && state.lease.isCutOff ? state.cutOffTime + ClusterClock.tickInterval : .zero
+            let isCutOff = hasJoined ? state.lease.isCutOff : state.isAwaitingAdmission
+            state.cutOffTime = isCutOff ? state.cutOffTime + ClusterClock.tickInterval : .zero
+            let missing = isCutOff ? state.lease.missingAddresses : []
+            cluster.health.missingAddresses.withLock { $0 = missing }
         }
         let disconnected = voters.filter { cluster.directory.connection(to: $0) == nil }
         update { lease, now in
@@ -240,7 +281,7 @@ package final class LeaseKeeper: Sendable {
     }
 
     private func handle(_ response: Response, from voter: PeerID, sentAt: MonotonicTime) {
-        guard case .renewed(let isCutOff, let sickTime) = response else { return }
+        guard case .renewed(let answer, let isCutOff, let sickTime) = response else { return }
         if isCutOff {
             cluster.health.cutOffMembers.withLock { $0.recordReport(by: voter, now: ClusterClock.monotonicNow) }
         }
@@ -250,6 +291,11 @@ package final class LeaseKeeper: Sendable {
         if !isCutOff, sickTime == .zero {
             state.withLock { $0.schedule.confirm(sentAt: sentAt) }
         }
-        update { lease, now in lease.renew(by: voter, sentAt: sentAt, now: now) }
+        // A peer of 0.7.0 admits even while it is cut off.
+        let effective = isCutOff && answer == .admits ? .votes : answer
+        update { lease, now in lease.renew(by: voter, answer: effective, sentAt: sentAt, now: now) }
+        if effective == .admits, !cluster.lifecycle.hasJoined {
+            cluster.changes.notify()
+        }
     }
 }

@@ -215,7 +215,11 @@ package final class PlacementUpdater: Sendable {
             !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
         }
         if hasJoined {
-            replicator.lease.update { lease, now in lease.join(now: now) }
+            let census = transport.census
+            replicator.lease.update { lease, now in
+                lease.record(census, now: now)
+                lease.join(now: now)
+            }
         }
         cluster.lifecycle.setJoined(hasJoined)
     }

@@ -49,8 +49,6 @@ package final class Replicator: Sendable {
     private let provisionalSlots = Lock(SlotSet())
     /// The same for ``ReplicaMachine/takeoverSources``.
     let takeoverSources = Lock(TakeoverSources())
-    /// The same for ``ReplicaMachine/isResumedMinority``.
-    private let resumedMinorityFlag = Atomic(false)
     /// The same for the raw value of ``ReplicaMachine/origin``.
     let publishedOrigin = Atomic<UInt64>(0)
 
@@ -134,8 +132,8 @@ package final class Replicator: Sendable {
     /// The members whose reports or data this peer needs before it can serve all its slots. It is empty while the lease has lapsed.
     package var membersAwaitedByTakeover: [PeerID] { state.withLock { $0.machine.membersAwaitedByTakeover } }
 
-    /// Whether this peer serves without a majority, which may still be running and changing the same keys.
-    package var isResumedMinority: Bool { resumedMinorityFlag.load(ordering: .acquiring) }
+    /// The reading before which another group may have changed values without this peer learning of it.
+    package var completeSince: ClockReading { state.withLock { max($0.machine.origin, $0.machine.continuedAloneAt) } }
 
     // MARK: Copying ahead
 
@@ -268,7 +266,7 @@ package final class Replicator: Sendable {
             handle(.answered(id, .none))
         }
         handle(demanded.isEmpty ? .tick : .demand(demanded))
-        resumption.tick(isResumedMinority: isResumedMinority)
+        resumption.tick()
     }
 
     /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.
@@ -277,7 +275,6 @@ package final class Replicator: Sendable {
             state.machine.reset(as: me)
             state.droppedGeneration = nil
             resumption.cancel()
-            resumedMinorityFlag.store(false, ordering: .releasing)
             unfencedSlots.withLock { $0 = SlotSet() }
             provisionalSlots.withLock { $0 = SlotSet() }
             takeoverSources.withLock { $0 = TakeoverSources() }
@@ -323,18 +320,12 @@ package final class Replicator: Sendable {
         if case .leaseStatus = input, lease.isResumingAsMinority {
             dropOldValues(&state)
         }
-        let wasSeparated = state.machine.isSeparated
         state.machine.isDroppingOldValues = resumption.delaysTakeover
         state.machine.handle(input, now: cluster.clock.now(), isEmpty: store.isEmpty, into: &effects)
         let isAwaitingOrigin = state.machine.isAwaitingOrigin
         cluster.health.cutOffMembers.withLock { $0.blocksAllOwners = isAwaitingOrigin }
         apply(effects, state)
-        // This follows `apply`, so that a merge has stopped the slots before their old values are trusted again.
-        resumedMinorityFlag.store(state.machine.isResumedMinority, ordering: .releasing)
         publishedOrigin.store(state.machine.origin.rawValue, ordering: .releasing)
-        if wasSeparated, !state.machine.isSeparated {
-            resumption.cancel()
-        }
         return effects
     }
 

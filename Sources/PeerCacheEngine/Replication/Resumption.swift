@@ -1,13 +1,11 @@
 /// Checks the cache-only values against the tier when this peer's minority resumes (`protocol.md, "Ownership lease"`).
 ///
-/// The check then repeats in the background, because the majority may still be changing the tier.
-///
 /// A value is dropped only if the tier has a later change, because this may be its last copy. Dropping leaves no tombstone and raises no
 /// watermark, so it cannot reach the tier, another region or the majority. The ``Replicator`` calls this class.
 final class Resumption: Sendable {
     /// The progress of the comparison with the tier.
     private enum Phase {
-        /// No value is withheld. A background comparison may be running.
+        /// No value is withheld.
         case idle
         /// The first attempt has not ended. The minority serves no slot meanwhile.
         case comparing
@@ -20,13 +18,7 @@ final class Resumption: Sendable {
         var task: UInt64?
         /// Counts the changes of phase, so that the result of a cancelled attempt is ignored.
         var generation: UInt64 = 0
-        var nextRepetitionAt = MonotonicTime.distantPast
     }
-
-    /// The shortest pause before a background comparison.
-    private static let pauseMin = TimeSpan.seconds(5)
-    /// A pause is at least this many times as long as the last comparison, so that a large cache does not keep the tier busy.
-    private static let pauseFactor = 10
 
     /// One read from the tier covers values of about this total size, so that it can finish within the tier's timeout.
     private static let batchBytesMax = 256 << 10
@@ -64,16 +56,15 @@ final class Resumption: Sendable {
         state.withLock { enter(phase, &$0) }
     }
 
-    /// Stops the comparison, because the majority's values replace this peer's.
+    /// Stops the comparison, because this peer has emptied its store.
     func cancel() {
         state.withLock { enter(.idle, &$0) }
     }
 
     /// Starts an attempt to compare the values with the tier, if one is needed.
-    func tick(isResumedMinority: Bool) {
+    func tick() {
         state.withLock { state in
-            let isRepetitionDue = isResumedMinority && ClusterClock.monotonicNow >= state.nextRepetitionAt
-            guard state.phase != .idle || isRepetitionDue, state.task == nil else { return }
+            guard state.phase != .idle, state.task == nil else { return }
             let generation = state.generation
             state.task = cluster.tasks.start { await self.attemptComparison(in: generation) }
         }
@@ -98,21 +89,15 @@ final class Resumption: Sendable {
     }
 
     private func attemptComparison(in generation: UInt64) async {
-        let isRepetition = state.withLock { $0.phase == .idle }
-        let startedAt = ClusterClock.monotonicNow
         let isComplete = await compareAllCaches()
-        let endedAt = ClusterClock.monotonicNow
-        let elapsed: TimeSpan = endedAt - startedAt
-        let pause: TimeSpan = max(Self.pauseMin, elapsed * Self.pauseFactor)
-        if isComplete, !isRepetition {
+        if isComplete {
             coherence.near.removeAll()
             coherence.invalidateAll()
         }
         state.withLock { state in
             guard state.generation == generation else { return }
             state.task = nil
-            state.nextRepetitionAt = endedAt + pause
-            enter(isComplete || isRepetition ? .idle : .awaitingTier, &state)
+            enter(isComplete ? .idle : .awaitingTier, &state)
         }
     }
 

@@ -88,9 +88,9 @@ extension OwnerServer {
         let key = request.key
         let reply = request.reply
         let needsUpdateLock = locking == .always || (locking == .ifContended && !keyOwner.updateQueue.isIdle)
-        // A stored value is sent immediately, unless the caller needs the update lock or the tier. Everything else continues in a task.
+        // A stored value is sent immediately, unless the caller needs the update lock. Everything else continues in a task.
         let outcome = keyOwner.read(request.hash, cluster.routing) { () -> Void? in
-            guard !needsUpdateLock, !keyOwner.checksTierBeforeUpdates else { return nil }
+            guard !needsUpdateLock else { return nil }
             let hasResponded = responder.respondWithStoredValue(to: request, else: .conflict)
             return hasResponded ? () : nil
         }

@@ -96,8 +96,12 @@ final class RequestServer: MessageHandler {
             reply.send(.clock(replicatedThrough: replication.replicatedThrough, poolDelay: poolDelay))
         case .renewLease:
             let routing = cluster.routing
-            let isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
-            reply.send(isGranted ? cluster.grantRenewal(message) : .notOwner(placement: routing.digest))
+            let peer = reply.connection.peer
+            guard OwnershipLease.grantsRenewal(to: routing.view?.member(peer)) else {
+                reply.send(.notOwner(placement: routing.digest))
+                return
+            }
+            reply.send(cluster.grantRenewal(message, with: replicator.lease.answer(to: peer)))
         case .renewNear:
             nearRenewals.serve(message)
         case .acknowledgeInvalidations(let number):

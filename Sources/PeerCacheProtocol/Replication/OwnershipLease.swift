@@ -11,13 +11,13 @@ package import PeerCacheMembership
 /// connections. Such an owner can be replaced while its lease is still valid, and any write that it accepted after that point could be
 /// lost. Writes therefore need a more recent renewal than reads do. Reads need it too once the connections to the voters have closed.
 ///
+/// Time alone never ends the wait for a majority. Only evidence about the missing members does, or the ``Arbiter``.
+///
 /// This is a pure state machine.
 package struct OwnershipLease: Sendable {
     package enum Status: Hashable, Sendable {
         case lapsed
         case held
-        /// The peer has given up waiting for a majority, and continues with the members that it still reaches.
-        case heldInIsolation
     }
 
     /// Changes of the lease that the ``ReplicaMachine`` has not handled yet.
@@ -33,6 +33,8 @@ package struct OwnershipLease: Sendable {
         var lostAt: MonotonicTime?
         /// Whether this peer has been without a connection to the voter since that renewal. The voter may then be confirming a crash.
         var wasDisconnected = false
+        /// Whether the voter was serving at that renewal.
+        var isServing = true
     }
 
     /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
@@ -43,53 +45,80 @@ package struct OwnershipLease: Sendable {
     /// Longer durations and suspensions are clamped, so that a time in the distant past or future stays far from the present.
     private static let durationMax = TimeSpan.max / 4
     private static let suspensionMax = TimeSpan.max / 8
+    /// How long a peer of 0.7.0 waits by default before it continues without its partner.
+    private static let olderPeersPatience = TimeSpan.seconds(30)
 
     private let me: PeerID
     private let duration: TimeSpan
     private let writeDuration: TimeSpan
-    private let isolationTimeout: TimeSpan
+    /// How long this peer's own vote outlasts a pause, if that vote is a majority.
+    private let ownVoteDuration: TimeSpan
+    private var arbiter: Arbiter
     /// The members that count toward the majority. An unresponsive member is removed only while this peer holds the lease. Otherwise each
     /// side of a partition would keep removing the other side's members until it had a majority of its own.
     private var members = SortedMap<PeerID, Voter>()
+    /// The members that are about to become voters, with the time at which this peer learned of them.
+    private var candidates = SortedMap<PeerID, MonotonicTime>()
+    /// The time at which this peer sent the latest request that each member has answered, even if it has abstained.
+    private var answeredAt = SortedMap<PeerID, MonotonicTime>()
+    /// The same for the latest request that a serving member has answered.
+    private var admittedAt = MonotonicTime.distantPast
     /// Whether this peer has finished searching for its cluster. It cannot hold the lease before that.
     private var hasJoined = false
-    /// The status with which this peer next regains the lease, if it has dropped the unresponsive members.
-    private var statusWithoutMajority: Status?
+    /// Whether another group may have served since this peer last held the lease.
+    private var wasMinority = false
+    /// Whether the arbiter has let this peer resume, so that it cannot compare its values with that group's.
+    private var isResumingAlone = false
     private var tickedAt = MonotonicTime.distantPast
-    /// The time of the first tick after the last pause or suspension.
-    private var awakeSince = MonotonicTime.distantPast
     private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
     /// A counter that increases with every change of ``status``, and after a long pause.
     package private(set) var generation: UInt64 = 0
-    /// The time at which the lease lapses unless it is renewed.
+    /// The time at which the votes for the lease expire unless they are renewed.
     private var expiry = MonotonicTime.distantPast
-    /// The time at which reads must stop. It precedes `expiry` only if voters are disconnected.
+    /// The time at which reads must stop. It precedes `expiry` if voters are disconnected, or if the arbiter says so.
     private var readExpiry = MonotonicTime.distantPast
     /// The latest ``generation`` that the ``ReplicaMachine`` has handled (see ``acknowledge(_:)``).
     private var handledGeneration: UInt64 = 0
     /// The value of ``generation`` just after this peer last resumed from a long pause.
     private var resumedGeneration: UInt64 = 0
-    /// The value of ``generation`` just after this peer last regained the lease by dropping members.
+    /// The value of ``generation`` just after this peer last regained the lease as a minority.
     private var minorityGeneration: UInt64 = 0
+    /// The same, if it did so by the arbiter's decision.
+    private var aloneGeneration: UInt64 = 0
 
     /// - Parameters:
     ///   - duration: How long a renewal is valid after it was sent.
     ///   - writeDuration: How long a renewal is valid for writes. It must not exceed the time that it takes to confirm a crash.
-    ///   - isolationTimeout: How long this peer waits before it continues without a majority. The wait starts over each time a member is
-    ///     declared dead.
-    package init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
+    ///   - resumeDelay: How long a group that does not serve must have most of the listed addresses before it resumes.
+    package init(me: PeerID, duration: Duration, writeDuration: Duration, resumeDelay: TimeSpan = Arbiter.standardResumeDelay) {
         self.me = me
         self.duration = min(TimeSpan(duration), Self.durationMax)
         self.writeDuration = min(TimeSpan(writeDuration), self.duration)
-        self.isolationTimeout = min(TimeSpan(isolationTimeout), Self.durationMax)
+        ownVoteDuration = min(resumeDelay, Self.olderPeersPatience)
+        arbiter = Arbiter(resumeDelay: resumeDelay)
         members[me] = Voter(renewedAt: .distantFuture)
     }
 
     /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
     package static func grantsRenewal(to member: Member?) -> Bool {
         member?.status != .dead
+    }
+
+    /// This peer's answer to a member for which ``grantsRenewal(to:)`` holds.
+    package func answer(to peer: PeerID, now: MonotonicTime) -> RenewalAnswer {
+        if now < validUntil {
+            let isCounted = view?.member(peer)?.status.isPresent == true && !candidates.contains(peer)
+            return isCounted ? .admits : .votes
+        }
+        let hasServed = generation > 0
+        return hasServed && !members.contains(peer) ? .abstains : .votes
+    }
+
+    /// Whether a member that serves has just accepted this peer as part of its group.
+    package func isAdmitted(now: MonotonicTime) -> Bool {
+        now < admittedAt + duration
     }
 
     /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
@@ -103,7 +132,7 @@ package struct OwnershipLease: Sendable {
     package var writableUntil: MonotonicTime { min(validUntil, expiry - (duration - crashSafeDuration)) }
 
     /// How long after a renewal this peer cannot have been replaced, even if it seems to have crashed. A cluster of two uses the full
-    /// duration. Stopping sooner would not help there, because either peer can declare the other dead and continue alone.
+    /// duration. Stopping sooner would not help there, because either peer can confirm the other's crash by itself.
     private var crashSafeDuration: TimeSpan { members.count > 2 ? writeDuration : duration }
 
     /// Whether this peer knows that it is out of contact with the majority.
@@ -115,7 +144,7 @@ package struct OwnershipLease: Sendable {
 
     /// Whether this peer has declared a majority dead, and has not finished resuming.
     package var isWaitingAsMinority: Bool {
-        if statusWithoutMajority != nil || isResumingAsMinority {
+        if wasMinority || isResumingAsMinority {
             return true
         }
         let bestCase = majorityTime { voter in voter.lostAt == nil ? .distantFuture : .distantPast }
@@ -128,6 +157,9 @@ package struct OwnershipLease: Sendable {
         var inputs: [ReplicaMachine.Input] = []
         if resumedGeneration > handledGeneration {
             inputs.append(.resumed)
+        }
+        if aloneGeneration > handledGeneration {
+            inputs.append(.continuedAlone)
         }
         inputs.append(.leaseStatus(status))
         return Change(inputs: inputs, generation: generation)
@@ -147,31 +179,39 @@ package struct OwnershipLease: Sendable {
 
     var hasDisconnectedVoter: Bool { members.values.prefix(Self.votersMax).contains(where: \.wasDisconnected) }
 
-    /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. The duration counts only the time since this
-    /// peer's last pause.
-    package func lostPartner(now: MonotonicTime) -> (id: PeerID, unresponsiveFor: TimeSpan)? {
-        guard hasJoined, status == .lapsed, members.count == 2 else { return nil }
-        guard let id = voters.first, let voter = members[id] else { return nil }
+    var hasCandidates: Bool { !candidates.isEmpty }
 
-        let wasJustPaused = now - tickedAt > duration
-        if wasJustPaused {
-            return (id, unresponsiveFor: .zero)
-        }
-        return (id, unresponsiveFor: now - max(voter.renewedAt, awakeSince))
+    /// The members that this peer asks for renewals although they are not voters. One of them may admit it to a group that serves.
+    package var otherAskedMembers: [PeerID] {
+        guard status == .lapsed, let view else { return [] }
+        let others = view.members.lazy.filter { $0.status.isPresent && !members.contains($0.record.id) }
+        return Array(others.map(\.record.id).prefix(Self.votersMax))
     }
 
-    /// If the lease has lapsed, returns the voters that have not renewed it, and the time until this peer continues without them. That
-    /// time is a lower bound, because the wait starts only when a member is declared dead, and starts over with the next one.
-    package func lapse(now: MonotonicTime) -> (missingVoters: [PeerID], timeUntilIsolation: TimeSpan)? {
-        guard hasJoined, status == .lapsed else { return nil }
-        let missingVoters = voters.filter { now >= (members[$0]?.renewedAt ?? .distantPast) + duration }
-        let lastLoss = members.values.compactMap(\.lostAt).max() ?? now
-        return (missingVoters, timeUntilIsolation: max(.zero, isolationTimeout - (now - lastLoss)))
+    /// Whether the arbiter needs frequent lookups.
+    package var needsLookups: Bool {
+        hasJoined && (status == .lapsed || !arbiter.absentMembers.isEmpty || !silentMembers(now: tickedAt).isEmpty)
+    }
+
+    /// Whether the arbiter needs a census now and then, because discovery may list a member that was lost long ago.
+    package var remembersLostMember: Bool { view?.members.contains { $0.cause == .silent } == true }
+
+    /// The addresses of the instances that this peer misses, in order.
+    package var missingAddresses: [PeerAddress] {
+        let missingMembers = silentMembers(now: tickedAt) + arbiter.absentMembers
+        let addresses = missingMembers.compactMap { view?.member($0)?.record.address }
+        return Set(addresses + arbiter.missingAddresses).sorted()
+    }
+
+    /// Call this before ``join(now:)``, and regularly while ``needsLookups`` or ``remembersLostMember`` holds.
+    package mutating func record(_ census: Census?, now: MonotonicTime) {
+        arbiter.record(census, in: view, now: now)
     }
 
     /// Call this when the peer has finished searching for its cluster.
     package mutating func join(now: MonotonicTime) {
         hasJoined = true
+        arbiter.start(now: now)
         followView(now: now)
         tick(now: now)
     }
@@ -179,21 +219,29 @@ package struct OwnershipLease: Sendable {
     package mutating func update(_ view: MembershipView, now: MonotonicTime) {
         // Update the status first, because the members that may be added or removed depend on whether the lease is still held.
         tick(now: now)
+        arbiter.follow(view, after: hasJoined ? self.view : nil, now: now)
+        answeredAt.removeAll { peer, _ in view.member(peer)?.status.isPresent != true }
         self.view = view
         followView(now: now)
         tick(now: now)
     }
 
-    /// Records that a voter has acknowledged the renewal that was sent at `sentAt`.
-    package mutating func renew(by voter: PeerID, sentAt: MonotonicTime, now: MonotonicTime) {
+    /// Records a member's answer to the renewal that was sent at `sentAt`.
+    package mutating func renew(by peer: PeerID, answer: RenewalAnswer = .admits, sentAt: MonotonicTime, now: MonotonicTime) {
+        // Ignore a member that this peer still believes to be dead, because this peer's placement omits it. If the renewal counted, this
+        // peer would regain its lease when a partition heals. It would then take over all slots without asking the majority.
+        guard view?.member(peer)?.status.isPresent == true else { return }
         // Update the status first, so that a lapse is recorded even if this renewal restores the lease.
         tick(now: now)
-        // Ignore a voter that this peer still believes to be dead, because this peer's placement omits that voter. If the renewal counted,
-        // this peer would regain its lease when a partition heals. It would then take over all slots without asking the majority.
-        members.change(voter) { state in
-            if state.lostAt == nil {
-                state.renewedAt = max(state.renewedAt, sentAt)
-                state.wasDisconnected = false
+        answeredAt.change(peer, default: sentAt) { $0 = max($0, sentAt) }
+        if answer == .admits {
+            admittedAt = max(admittedAt, sentAt)
+        }
+        if answer != .abstains {
+            members.change(peer) { voter in
+                voter.renewedAt = max(voter.renewedAt, sentAt)
+                voter.wasDisconnected = false
+                voter.isServing = answer == .admits
             }
         }
         tick(now: now)
@@ -209,7 +257,8 @@ package struct OwnershipLease: Sendable {
     /// Call this after the host was suspended. The monotonic clock stopped during the suspension, so earlier renewals may have expired.
     package mutating func discardRenewals(suspendedFor suspension: TimeSpan = .zero, now: MonotonicTime) {
         let suspension = min(max(.zero, suspension), Self.suspensionMax)
-        awakeSince = now
+        arbiter.shiftBack(by: suspension)
+        answeredAt = SortedMap()
         members.updateAll { peer, voter in
             if peer == me {
                 voter.renewedAt = voter.renewedAt - suspension
@@ -222,49 +271,83 @@ package struct OwnershipLease: Sendable {
 
     package mutating func tick(now: MonotonicTime) {
         guard hasJoined else { return }
-        if now - tickedAt > duration {
-            awakeSince = now
-        }
         tickedAt = now
 
         renewOwnVote(now: now)
-        updateExpiry()
-        if now >= expiry {
-            dropLostMembersIfDue(now: now)
+        updateExpiry(now: now)
+        updateStatus(now: now)
+        guard status == .lapsed || hasCandidates || hasLostMembers else { return }
+        if status == .lapsed {
+            resumeIfSafe(now: now)
         }
+        followView(now: now)
+        updateExpiry(now: now)
         updateStatus(now: now)
     }
 
-    private mutating func updateExpiry() {
+    private mutating func updateExpiry(now: MonotonicTime) {
         expiry = majorityRenewedAt + duration
-        guard hasDisconnectedVoter else {
-            readExpiry = expiry
+        arbiter.update(contact(now: now), now: now)
+        wasMinority = wasMinority || arbiter.hasYielded
+        readExpiry = expiry
+        if hasDisconnectedVoter {
+            readExpiry = majorityTime { voter in voter.renewedAt + (voter.wasDisconnected ? crashSafeDuration : duration) }
+        }
+        readExpiry = min(readExpiry, arbiter.validUntil)
+    }
+
+    private func contact(now: MonotonicTime) -> Arbiter.Contact {
+        let allRespondedAt = members.keys.prefix(Self.votersMax).lazy.map(lastResponse).min() ?? .distantFuture
+        let isAnySilent = status == .lapsed || now >= allRespondedAt + duration
+        return Arbiter.Contact(
+            memberCount: members.values.count { $0.lostAt == nil },
+            hasVotes: now < expiry,
+            allRespondedAt: allRespondedAt,
+            silentMembers: isAnySilent ? silentMembers(now: now) : [],
+            isAdmitted: isAdmitted(now: now)
+        )
+    }
+
+    private func lastResponse(of peer: PeerID) -> MonotonicTime {
+        guard peer != me else { return .distantFuture }
+        return max(members[peer]?.renewedAt ?? .distantPast, answeredAt[peer] ?? .distantPast)
+    }
+
+    private func silentMembers(now: MonotonicTime) -> [PeerID] {
+        (voters + otherAskedMembers).filter { now >= lastResponse(of: $0) + duration }
+    }
+
+    /// Stops counting the unresponsive members, if no other group can be serving.
+    private mutating func resumeIfSafe(now: MonotonicTime) {
+        if arbiter.mayResume(now: now) {
+            arbiter.resume()
+            isResumingAlone = true
+        } else if !hasLostMembers || !haveAllMissingMembersEnded(now: now) {
             return
         }
-        readExpiry = majorityTime { voter in voter.renewedAt + (voter.wasDisconnected ? crashSafeDuration : duration) }
+        for peer in members.keys where peer != me && !isPlaced(peer) {
+            members[peer] = nil
+            wasMinority = true
+        }
     }
 
-    /// Stops counting the unresponsive members, if `isolationTimeout` has passed since the last of them was declared dead, or if all of
-    /// them have restarted.
-    private mutating func dropLostMembersIfDue(now: MonotonicTime) {
-        guard let lastLoss = members.values.compactMap(\.lostAt).max() else { return }
-        let hasTimedOut = now - lastLoss >= isolationTimeout
-        guard hasTimedOut || haveAllMissingMembersRestarted(now: now) else { return }
-        members.removeAll { _, voter in voter.lostAt != nil }
-        let isIsolated = hasTimedOut || statusWithoutMajority == .heldInIsolation
-        statusWithoutMajority = isIsolated ? .heldInIsolation : .held
-        updateExpiry()
-    }
+    private var hasLostMembers: Bool { members.values.contains { $0.lostAt != nil } }
 
     /// Whether no known member can be serving behind a partition. A single one would be enough for that, because the majority may have
-    /// shrunk its quorum before the others crashed.
-    private func haveAllMissingMembersRestarted(now: MonotonicTime) -> Bool {
-        members.allSatisfy { peer, member in
+    /// shrunk its quorum before the others ended.
+    private func haveAllMissingMembersEnded(now: MonotonicTime) -> Bool {
+        guard !arbiter.findsSilentAddress else { return false }
+        let silent = silentMembers(now: now)
+        return members.allSatisfy { peer, member in
             if member.lostAt != nil {
                 return hasRestarted(peer)
             }
-            return peer == me || now < member.renewedAt + duration
+            return !isPlaced(peer) || !silent.contains(peer)
         }
+    }
+
+    private func isPlaced(_ peer: PeerID) -> Bool {
+        view?.member(peer)?.status.isPlaced ?? false
     }
 
     /// Whether a new member runs at the address of a dead one. An address that two voters have shared identifies neither of them.
@@ -278,69 +361,93 @@ package struct OwnershipLease: Sendable {
     /// Starts a new generation if the lease has just lapsed, or has just been regained.
     private mutating func updateStatus(now: MonotonicTime) {
         let wasHeld = status != .lapsed
-        let isHeld = now < expiry
+        let isHeld = now < min(expiry, arbiter.validUntil)
         guard isHeld != wasHeld else { return }
 
         generation += 1
         guard isHeld else {
             status = .lapsed
+            arbiter.restartWait(now: now)
             return
         }
-        if statusWithoutMajority != nil {
+        if wasMinority {
             minorityGeneration = generation
         }
-        status = statusWithoutMajority ?? .held
-        statusWithoutMajority = nil
+        if isResumingAlone {
+            aloneGeneration = generation
+        }
+        status = .held
+        wasMinority = false
+        isResumingAlone = false
         followView(now: now)
-        updateExpiry()
+        updateExpiry(now: now)
     }
 
     /// Renews this peer's vote for its own lease. That vote normally never expires. The exception is the peer with the lower ID in a
     /// cluster of two, which holds the lease with its own vote alone. That vote must expire during a long pause, because the other peer
-    /// continues alone after `isolationTimeout`.
+    /// may have continued alone.
     private mutating func renewOwnVote(now: MonotonicTime) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
             resumedGeneration = generation
-            // Reset the status. Otherwise `ReplicaMachine` would treat the new generation as the start of another isolation.
-            if status == .heldInIsolation {
-                status = .held
-            }
         }
 
         let holdsLeaseAlone = members.count == 2 && members.keys.first == me
-        members[me] = Voter(renewedAt: holdsLeaseAlone ? now + isolationTimeout : .distantFuture)
+        members[me] = Voter(renewedAt: holdsLeaseAlone ? now + ownVoteDuration : .distantFuture)
     }
+
+    // MARK: Changing the voters
 
     /// Adds and removes members according to the latest membership view.
     private mutating func followView(now: MonotonicTime) {
         guard let view else { return }
-        let hasLease = status != .lapsed
         // A new voter has had no time to respond, so assume that it acknowledged the same renewal as the majority. If this peer is just
         // starting, assume that the voter has responded now. That is safe because this peer has no data yet.
         let isStarting = generation == 0
         let inherited = isStarting ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
-            let member = view.member(peer)
-            let isUnresponsive = member?.status == .dead && member?.cause == .silent
-            if !isUnresponsive {
+            if view.member(peer)?.cause != .silent {
                 voter.lostAt = nil
             } else if voter.lostAt == nil {
                 voter.lostAt = now
             }
         }
-        members.removeAll { peer, voter in
-            guard peer != me else { return false }
-            if voter.lostAt != nil {
-                return hasLease
-            }
-            let isPlaced = view.member(peer)?.status.isPlaced ?? false
-            return !isPlaced
-        }
+        removeDepartedMembers(now: now)
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
-        guard hasLease || isStarting else { return }
+        guard status != .lapsed || isStarting else {
+            candidates = SortedMap()
+            return
+        }
+        addNewMembers(of: view, renewedAt: inherited, now: now)
+    }
+
+    private mutating func removeDepartedMembers(now: MonotonicTime) {
+        let departed = members.filter { peer, _ in peer != me && !isPlaced(peer) }
+        guard !departed.isEmpty else { return }
+        let isStarting = generation == 0
+        let isServing = status != .lapsed
+        // A voter that does not serve still counts the lost members, and could form another majority with them.
+        let servingMajorityRenewedAt = majorityTime { $0.isServing ? $0.renewedAt : .distantPast }
+        let removesLost = isStarting || (isServing && now < servingMajorityRenewedAt + duration)
+        let removesEnded = isStarting || isServing || (!hasLostMembers && haveAllMissingMembersEnded(now: now))
+        for (peer, voter) in departed where voter.lostAt == nil ? removesEnded : removesLost {
+            members[peer] = nil
+        }
+    }
+
+    /// A member becomes a voter once the majority has answered since it appeared. It may otherwise have joined a side that is cut off.
+    private mutating func addNewMembers(of view: MembershipView, renewedAt inherited: MonotonicTime, now: MonotonicTime) {
+        let confirmedAt = generation == 0 ? now : majorityRenewedAt
+        let previous = candidates
+        candidates = SortedMap()
         for member in view.potentialOwners where !members.contains(member.id) {
-            members[member.id] = Voter(renewedAt: inherited)
+            let appearedAt = previous[member.id] ?? now
+            let replacesVoter = voters.contains { view.member($0)?.record.address == member.address }
+            if appearedAt <= confirmedAt || replacesVoter {
+                members[member.id] = Voter(renewedAt: inherited)
+            } else {
+                candidates[member.id] = appearedAt
+            }
         }
     }
 

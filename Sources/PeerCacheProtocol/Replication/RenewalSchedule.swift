@@ -10,7 +10,7 @@ package struct RenewalSchedule: Sendable {
         case idle
         /// A majority is asked at each tick, so that writes continue through a short delay.
         case writing
-        /// Every voter is asked at each tick, because this peer or a voter may be in trouble.
+        /// Every voter is asked at each tick, because this peer or a voter may be in trouble, or a new member is waiting.
         case urgent
 
         /// The number of ticks within which every voter is asked.
@@ -52,7 +52,7 @@ package struct RenewalSchedule: Sendable {
             writingUntil = now + Self.writingPeriod
         }
         let routinePace = wanted == .idle && now < writingUntil ? .writing : wanted
-        let pace = isInTrouble ? .urgent : routinePace
+        let pace = isInTrouble || lease.hasCandidates ? .urgent : routinePace
 
         let voters = lease.votersByRenewalTime
         let count = (voters.count + pace.ticksPerCycle - 1) / pace.ticksPerCycle

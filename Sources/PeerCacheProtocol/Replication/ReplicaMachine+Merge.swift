@@ -32,7 +32,7 @@ extension ReplicaMachine {
             isYounger: isYounger,
             metAt: metAt,
             joinedAt: joinedGroupAt,
-            foundedAt: separation?.formerOrigin ?? origin,
+            foundedAt: origin,
             otherWriters: Set(unmetMembers.map(\.originTag))
         )
     }

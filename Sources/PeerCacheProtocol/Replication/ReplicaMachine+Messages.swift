@@ -14,6 +14,8 @@ extension ReplicaMachine {
         case answered(CallID, Response)
         /// This peer has resumed after a long pause in a two-peer cluster. The other peer may have continued alone during the pause.
         case resumed
+        /// This peer is about to serve without a group that may have served in the meantime, and may return.
+        case continuedAlone
         /// This peer is back after another member declared it dead. Owners may have stopped replicating to it in the meantime.
         case returned
         /// A member could not replicate writes of these slots to this peer.

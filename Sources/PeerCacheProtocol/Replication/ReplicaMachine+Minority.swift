@@ -8,14 +8,6 @@ extension ReplicaMachine {
     /// Whether this peer's first takeover is still in progress.
     package var isAwaitingOrigin: Bool { origin == .zero && takeover != nil }
 
-    /// Whether this peer has resumed without a majority, and has not merged with that majority since.
-    package var isSeparated: Bool { separation != nil }
-
-    /// Like ``isSeparated``, but `false` once new members have replaced enough of the missing ones.
-    package var isResumedMinority: Bool { separation?.hasRecovered == false }
-
-    private var groupSize: Int { present.count + 1 }
-
     /// Whether a finished round must be repeated, because this peer or a member that has data is not ready to resume. A leaving owner
     /// does not count, because its data would be lost. It drops its old values when they are requested.
     func mustWaitForMinority(_ round: Takeover) -> Bool {
@@ -32,31 +24,5 @@ extension ReplicaMachine {
     private func isFromEarlierGroup(_ copy: SlotCopy?) -> Bool {
         guard let copy, copy.origin != .zero else { return false }
         return origin == .zero || copy.origin < origin
-    }
-
-    /// Call this before the origin changes. The lease lapses before the missing members are declared dead.
-    mutating func recordSeparation(for status: OwnershipLease.Status) {
-        switch status {
-        case .held:
-            break
-        case .lapsed:
-            sizeAtLapse = groupSize
-        case .heldInIsolation:
-            let recoveredSize = max(sizeAtLapse / 2, groupSize) + 1
-            if let earlier = separation, !earlier.hasRecovered {
-                separation = Separation(formerOrigin: earlier.formerOrigin, recoveredSize: max(earlier.recoveredSize, recoveredSize))
-            } else {
-                separation = Separation(formerOrigin: origin, recoveredSize: recoveredSize)
-            }
-        }
-    }
-
-    mutating func advanceSeparation() {
-        guard let current = separation else { return }
-        if origin <= current.formerOrigin {
-            separation = nil
-        } else if groupSize >= current.recoveredSize {
-            separation?.hasRecovered = true
-        }
     }
 }

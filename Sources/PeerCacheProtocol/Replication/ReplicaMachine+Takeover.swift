@@ -44,14 +44,8 @@ extension ReplicaMachine {
     }
 
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
-        recordSeparation(for: status)
         leaseStatus = status
         servingSince = nil
-        // The unreachable peers may still be running, and their values should win a later merge. The older group wins a merge, so treat
-        // this peer's group as newly founded.
-        if status == .heldInIsolation {
-            origin = now.reading
-        }
         // Other members may have taken over this peer's slots while it did not hold the lease.
         retakeOwnedSlots(&effects)
     }
@@ -258,6 +252,7 @@ extension ReplicaMachine {
             others: others,
             origin: origin,
             clock: now.reading,
+            termMin: continuedAloneAt,
             startTimes: startTimes,
             joinTimes: joinTimes
         )

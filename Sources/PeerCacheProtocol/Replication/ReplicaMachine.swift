@@ -70,11 +70,10 @@ package struct ReplicaMachine: Sendable {
     var plannedSources = SortedMap<PeerID, SlotSet>()
 
     // Minorities.
-    /// The number of members when the lease last lapsed.
-    var sizeAtLapse = 0
-    var separation: Separation?
     /// Whether this peer has resumed without a majority, and still has to drop values before it serves. The driver updates it.
     package var isDroppingOldValues = false
+    /// When this peer last continued without a group that may have served. Its terms must be later, so that it wins if that group returns.
+    package internal(set) var continuedAloneAt = ClockReading.zero
 
     // Replicas.
     /// For each member, the slots about which this peer polls it.
@@ -150,6 +149,8 @@ package struct ReplicaMachine: Sendable {
             answered(id, response, isEmpty: isEmpty, &effects)
         case .resumed:
             markDormant(&effects)
+        case .continuedAlone:
+            continuedAloneAt = now.reading
         case .returned:
             retakeOwnedSlots(&effects)
             markStale(SlotSet(Slot.all), reportedBy: me, &effects)
@@ -162,7 +163,6 @@ package struct ReplicaMachine: Sendable {
         case .tick:
             break
         }
-        advanceSeparation()
         sendMissedNotices(&effects)
         advanceTakeover(isEmpty: isEmpty, &effects)
         sendPolls(&effects)

@@ -20,7 +20,7 @@ struct TakeoverPlanner {
     private let latestTerm: ClockReading
     private let base: PeerCopy?
 
-    /// The parameters are those of ``TransferPlan/init(takingOver:as:others:origin:clock:startTimes:joinTimes:)``.
+    /// The parameters are those of ``TransferPlan/init(takingOver:as:others:origin:clock:termMin:startTimes:joinTimes:)``.
     init(own: SlotCopy, me: PeerID, others: [PeerCopy], origin: ClockReading, clock: ClockReading, startTimes: [ClockReading]) {
         self.me = me
         self.origin = origin
@@ -43,14 +43,14 @@ struct TakeoverPlanner {
         base = Self.best(of: established)
     }
 
-    func makePlan(joinTimes: SortedMap<PeerID, ClockReading>) -> TransferPlan {
+    func makePlan(termMin: ClockReading, joinTimes: SortedMap<PeerID, ClockReading>) -> TransferPlan {
         let coverage = staleCoverage()
         let sources = copies.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let baseSteps = stepsForBase()
         let missedWriteSteps = stepsForMissedWrites(from: sources, coverage: coverage, after: baseSteps)
         let mergeSteps = missedWriteSteps + stepsForDivergedCopies(from: sources)
 
-        var plan = TransferPlan(result: result(hasMerges: !mergeSteps.isEmpty))
+        var plan = TransferPlan(result: result(hasMerges: !mergeSteps.isEmpty, termMin: termMin))
         plan.steps = baseSteps + mergeSteps
         for (index, step) in plan.steps.enumerated() {
             let divergedPeer = step.mode.isReplacement ? me : step.source
@@ -197,12 +197,12 @@ struct TakeoverPlanner {
 
     /// Describes this peer's copy after the last step.
     /// - Parameter hasMerges: Whether the plan fetches from any copy other than the base.
-    private func result(hasMerges: Bool) -> SlotCopy {
+    private func result(hasMerges: Bool, termMin: ClockReading) -> SlotCopy {
         let newTerm = max(clock, latestTerm.successor)
         var result = SlotCopy(origin: origin, term: newTerm, isComplete: true, isLastOwner: true)
 
         // The replicas stay in sync only if this peer ends up with exactly the data that the last owner had.
-        let isCleanHandoff = isOrderly && !hasMerges && establishedOrigin == origin
+        let isCleanHandoff = isOrderly && !hasMerges && establishedOrigin == origin && baseTerm >= termMin
         guard let base, isCleanHandoff else { return result }
 
         let hasDivergedWrites = !own.isEmpty && divergence(of: own) != nil

@@ -42,6 +42,7 @@ extension TransferPlan {
     ///   - others: The other members' copies, in ID order.
     ///   - origin: The clock reading at which this peer's group was founded.
     ///   - clock: The current clock reading. It is higher than every stamp that the reporting members have seen.
+    ///   - termMin: The earliest term that this peer may keep.
     ///   - startTimes: The clock readings at which the members started. A group that was founded at a member's start began with no data.
     ///   - joinTimes: The clock reading at which each other member last became present in this peer's view.
     package init(
@@ -50,10 +51,11 @@ extension TransferPlan {
         others: [PeerCopy],
         origin: ClockReading,
         clock: ClockReading,
+        termMin: ClockReading = .zero,
         startTimes: [ClockReading] = [],
         joinTimes: SortedMap<PeerID, ClockReading> = SortedMap()
     ) {
         let planner = TakeoverPlanner(own: own, me: me, others: others, origin: origin, clock: clock, startTimes: startTimes)
-        self = planner.makePlan(joinTimes: joinTimes)
+        self = planner.makePlan(termMin: termMin, joinTimes: joinTimes)
     }
 }

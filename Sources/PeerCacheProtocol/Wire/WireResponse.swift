@@ -63,6 +63,12 @@ extension WireResponse {
         set { isCutOff = newValue }
     }
 
+    /// In the response to `renewLease`, how the responding peer has voted. An unknown answer counts as no vote.
+    package var renewalAnswer: RenewalAnswer {
+        get { RenewalAnswer(rawValue: sourceVersion) ?? .abstains }
+        set { sourceVersion = newValue.rawValue }
+    }
+
     /// In the response to `compareEverywhere`, the schema of the responding peer's value.
     package var schema: UInt64 {
         get { sourceVersion }

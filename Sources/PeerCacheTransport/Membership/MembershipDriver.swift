@@ -60,6 +60,7 @@ final class MembershipDriver: Sendable {
     var view: MembershipView { state.withLock { $0.machine.snapshot() } }
 
     var bootstrapStatus: BootstrapStatus? { state.withLock { $0.machine.bootstrapStatus } }
+    var census: Census? { state.withLock { $0.machine.census } }
     var unreachedAddresses: [UnreachedAddress] { state.withLock { $0.machine.unreachedAddresses } }
 
     var isSearching: Bool { state.withLock { $0.machine.isSearching } }

@@ -37,11 +37,11 @@ package enum Response: Sendable {
     /// The responding peer has replicated all of its writes up to this clock reading.
     /// - Parameter poolDelay: How far that peer's thread pool is behind. It is zero unless the request was a probe.
     case clock(replicatedThrough: ClockReading, poolDelay: TimeSpan = .zero)
-    /// The responding peer has renewed the requester's ownership lease.
+    /// The responding peer has answered a request to renew the requester's ownership lease.
     /// - Parameters:
     ///   - isCutOff: Whether the responding peer cannot renew its own lease.
     ///   - sickFor: For how long it has found the requester sick, or zero.
-    case renewed(isCutOff: Bool, sickFor: TimeSpan = .zero)
+    case renewed(RenewalAnswer, isCutOff: Bool, sickFor: TimeSpan = .zero)
     case vote(QuorumRead.Response)
     /// - Parameter mayConflict: Whether the responding peer's region may also have written the key.
     case invalidated(known: Stamp, mayConflict: Bool)

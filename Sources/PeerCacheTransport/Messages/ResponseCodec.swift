@@ -71,7 +71,7 @@ extension Response {
         case .readClock:
             return .clock(replicatedThrough: wire.replicatedThrough, poolDelay: wire.poolDelay)
         case .renewLease:
-            return .renewed(isCutOff: wire.isCutOff, sickFor: wire.sickFor)
+            return .renewed(wire.renewalAnswer, isCutOff: wire.isCutOff, sickFor: wire.sickFor)
         case .invalidateFromRegion:
             return .invalidated(known: wire.stamp, mayConflict: wire.mayConflict)
         case .compareEverywhere:
@@ -185,7 +185,8 @@ extension Response {
         case .writtenMany(let skipped, let stamp):
             wire.stamp = stamp
             return .value(skipped)
-        case .renewed(let isCutOff, let sickFor):
+        case .renewed(let answer, let isCutOff, let sickFor):
+            wire.renewalAnswer = answer
             wire.sickFor = sickFor
             wire.isCutOff = isCutOff
         case .clock(let clock, let poolDelay):

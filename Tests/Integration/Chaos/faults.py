@@ -40,7 +40,6 @@ async def pause(cluster: Cluster, random: Random) -> str:
 
 
 async def partition(cluster: Cluster, random: Random) -> str:
-    # The partition must end well before `isolationTimeout` (30 s), because the isolated member then starts to serve on its own.
     victim, seconds = cluster.choose_victim(random), random.choice([3, 12, 15])
     cluster.network.isolate(victim.host)
     await asyncio.sleep(seconds)

@@ -34,7 +34,7 @@ import Testing
         var status = ClusterFixture.dead.status
         status.members[0].updateStatus { $0.conditions = [Condition(.lapsedLease, addresses: ["10.0.0.12:7600"], reason: "waiting")] }
         let page = overview(status)
-        #expect(page.contains("Restart 10.0.0.12:7600"))
+        #expect(page.contains("Start the missing instances"))
         #expect(page.contains("web-3 died"))
         #expect(!page.contains("Nothing to do"))
     }

@@ -13,7 +13,7 @@ import Testing
 
     @Test(arguments: [
         (kind: Condition.Kind.sickPeer, title: "web-2 is slow or unreachable"), (.stalledProcess, "web-1 is stalling"),
-        (.lapsedLease, "web-1 has lost its ownership lease"), (.waitingTakeover, "web-1 is waiting to take over keys"),
+        (.lapsedLease, "web-1 is not serving"), (.waitingTakeover, "web-1 is waiting to take over keys"),
     ])
     func conditionBecomesAFinding(_ test: (kind: Condition.Kind, title: String)) {
         let status = status(reporting: [Condition(test.kind, addresses: ["10.0.0.11:7600"], reason: "slow")])

@@ -34,7 +34,6 @@ import Testing
     private func withFeed(peers count: Int, _ body: (TestCluster, CachePeer, ChangeFeed) async throws -> Void) async throws {
         let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
             configuration.failureDetection = .standard
-            configuration.minimumPeers = count / 2 + 1
             configuration.logger = log.logger
         }
         try await withTestCluster(count, configure: configure, prepare: { _ = products($0) }) { cluster in
@@ -313,31 +312,32 @@ import Testing
         }
     }
 
-    @Test func minorityBelowMinimumPeersLeavesTheRowsToTheMajority() async throws {
+    @Test func minorityLeavesTheRowsToTheMajority() async throws {
         try await withFeed(peers: 3) { cluster, holder, feed in
             try await cluster.divide([holder])
             try await ClusterClock.sleep(for: .seconds(30))
-            try #require(cluster.peers.count { $0.metric("feed_running", "db") == 1 } == 2)
+            try #require(cluster.peers.count { $0.metric("feed_running", "db") == 1 } == 1)
             for key in 0..<500 {
                 commit(key, "new")
                 try await ClusterClock.sleep(for: .milliseconds(13))
             }
             try await drain()
-            #expect(feed.status.unconfirmedRows > 0)
+            #expect(holder.metric("feed_running", "db") == 0)
             #expect(feed.status.acknowledgedRows == 0)
         }
     }
 
     @Test func peerInDoubtLeavesTheRowsInTheTable() async throws {
         try await withTestCluster(2, prepare: { _ = products($0) }) { cluster in
-            let peer = cluster.peers[0]
-            try await cluster.pause(cluster.peers[1])
+            let (peer, partner) = cluster.pairByPrecedence
+            try peer.setLink(to: partner, isBlocked: true)
             try await eventually("the peer is in doubt", seconds: 180) { peer.cluster.isInDoubt }
             try await table.withFeeds(on: [peer]) { _, feed in
                 commit(1, "new")
                 try await eventually("the row is unconfirmed", seconds: 60) { feed.status.unconfirmedRows > 0 }
                 #expect(table.count == 1)
-                try await cluster.resume(cluster.peers[1])
+                try peer.setLink(to: partner, isBlocked: false)
+                try await cluster.settle()
                 try await drain()
             }
         }

@@ -53,7 +53,7 @@ import Testing
     private func withPeers(_ body: (TestCluster) async throws -> Void) async throws {
         let configure: @Sendable (inout CachePeerConfiguration) -> Void = { [log] configuration in
             configuration.logger = log.logger
-            configuration.isolationTimeout = .seconds(60)
+            configuration.resumeDelay = .seconds(60)
         }
         try await withTestCluster(3, configure: configure, body)
     }

@@ -192,7 +192,7 @@ import Testing
     }
 
     @Test func minorityOfAPartitionCannotClaim() async throws {
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+        try await withTestCluster(3, configure: { $0.resumeDelay = .seconds(600) }) { cluster in
             let peers = cluster.peers
             for other in peers.dropFirst() {
                 try await cluster.pause(other)

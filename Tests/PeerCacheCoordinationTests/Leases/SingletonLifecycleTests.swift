@@ -205,7 +205,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         try await withTestCluster(2) { cluster in
             let old = cluster.peers[0]
             let new = cluster.peers[1]
-            let changed = new.singleton(newName, requiresMajority: true, shutdownTimeout: .zero) { await waitForCancellation() }
+            let changed = new.singleton(newName, shutdownTimeout: .seconds(1)) { await waitForCancellation() }
             try await withService(old.idleSingleton()) { _ in
                 try await withService(changed) { _ in
                     try await ClusterClock.sleep(for: .seconds(12))
@@ -260,8 +260,8 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         _ = peer.singleton("job") {}
         _ = peer.singleton("job") {}
         #expect(sharedNameWarningCount == 0)
-        _ = peer.singleton("job", requiresMajority: true) {}
-        _ = peer.singleton("job", requiresMajority: true) {}
+        _ = peer.singleton("job", shutdownTimeout: .zero) {}
+        _ = peer.singleton("job", shutdownTimeout: .zero) {}
         #expect(sharedNameWarningCount == 1)
     }
 

@@ -18,14 +18,12 @@ private final class Job: Sendable {
 
     private let state = Lock<[Run]>([])
     private let name: String
-    private let requiresMajority: Bool
     private let mayOverlap: Bool
     private let windDown: Duration
 
     /// - Parameter windDown: How long the work takes to end after it has been cancelled.
-    init(name: String = "job", requiresMajority: Bool = false, mayOverlap: Bool = false, windDown: Duration = .milliseconds(100)) {
+    init(name: String = "job", mayOverlap: Bool = false, windDown: Duration = .milliseconds(100)) {
         self.name = name
-        self.requiresMajority = requiresMajority
         self.mayOverlap = mayOverlap
         self.windDown = windDown
     }
@@ -34,7 +32,7 @@ private final class Job: Sendable {
     var running: [Run] { runs.filter(\.isRunning) }
 
     func singleton(on peer: CachePeer) -> Singleton {
-        peer.singleton(name, requiresMajority: requiresMajority, shutdownTimeout: .zero) { [self] lease in
+        peer.singleton(name, shutdownTimeout: .zero) { [self] lease in
             let earlier = state.withLock { exchange(&$0, with: $0 + [Run(peer: peer, lease: lease)]) }
             #expect(earlier.allSatisfy { $0.lease.token < lease.token })
             #expect(earlier.allSatisfy { mayOverlap || !$0.isRunning })
@@ -68,7 +66,7 @@ private func withStandardCluster(_ count: Int, _ body: (TestCluster) async throw
         count,
         configure: {
             $0.failureDetection = .standard
-            $0.isolationTimeout = .seconds(30)
+            $0.resumeDelay = CachePeerConfiguration(cluster: "test").resumeDelay
         },
         prepare: { _ = $0.singleton("job") {} },
         body
@@ -202,9 +200,9 @@ private func name(ownedBy peer: CachePeer) throws -> String {
         }
     }
 
-    /// The survivor with the higher ID has no majority, and the cluster does not serve it until `isolationTimeout` has passed.
+    /// The survivor with the higher ID has no majority. It waits for discovery, and then for a lease that it may not know of.
     @Test(arguments: [false, true], [(0, 0), (0, 1), (1, 0), (1, 1)])
-    func workMovesWithin15SecondsAfterOneOfTwoMachinesIsLost(survivorHasLowerID: Bool, index: (holder: Int, owner: Int)) async throws {
+    func workMovesAfterOneOfTwoMachinesIsLost(survivorHasLowerID: Bool, index: (holder: Int, owner: Int)) async throws {
         try await withStandardCluster(2) { cluster in
             let peers = cluster.peers.sorted { ($0.cluster.me < $1.cluster.me) == survivorHasLowerID }
             let survivor = peers[0]
@@ -214,7 +212,7 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                 try await job.run(on: peers.filter { $0 !== holder }) { _ in
                     try await ClusterClock.sleep(for: .milliseconds(3010))
                     try await cluster.pause(peers[1])
-                    try await ClusterClock.sleep(for: .seconds(14))
+                    try await ClusterClock.sleep(for: .seconds(survivorHasLowerID ? 14 : 75))
                     let token = job.running.first { $0.peer === survivor && $0.lease.isHeld }?.lease.token
                     #expect(token != nil)
                     try await ClusterClock.sleep(for: .seconds(60))
@@ -227,73 +225,37 @@ private func name(ownedBy peer: CachePeer) throws -> String {
         }
     }
 
-    @Test(arguments: [false, true], [Duration.seconds(7), .seconds(25)])
-    func twoPeersOverlapOnlyInALongPartitionUnlessAMajorityIsRequired(requiresMajority: Bool, length: Duration) async throws {
+    @Test(arguments: [0, 1]) func twoPeersThatAreSplitNeverBothRunTheWork(holderIndex: Int) async throws {
         try await withStandardCluster(2) { cluster in
             let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }
-            let overlaps = !requiresMajority && length > .seconds(11)
-            let job = Job(requiresMajority: requiresMajority, mayOverlap: overlaps)
-            try await job.run(on: [peers[0]]) { _ in
-                try await job.run(on: [peers[1]]) { _ in
+            let job = Job()
+            try await job.run(on: [peers[holderIndex]]) { _ in
+                try await job.run(on: [peers[1 - holderIndex]]) { _ in
                     try await ClusterClock.sleep(for: .seconds(3))
                     try peers[0].setLink(to: peers[1], isBlocked: true)
-                    try await ClusterClock.sleep(for: length)
-                    #expect(job.running.count == (overlaps ? 2 : 1))
-                    let highest = job.runs.last?.lease.token
+                    try await ClusterClock.sleep(for: .seconds(90))
+                    #expect(job.running.map(\.peer.id) == [peers[0].id])
                     try peers[0].setLink(to: peers[1], isBlocked: false)
                     try await ClusterClock.sleep(for: .seconds(20))
                     #expect(job.running.count == 1)
-                    if overlaps {
-                        #expect(job.running.first?.lease.token == highest)
-                    }
                 }
             }
         }
     }
 
-    /// The lost instance is replaced before or after the survivor has started alone. Each of them is likely to own some leases.
-    @Test(arguments: [5, 20]) func replacementForOneOfTwoMachinesDoesNotStartASecondRun(seconds: Int) async throws {
+    /// The holder keeps its lease until it yields, and the other peer has no record of that.
+    @Test func workStartsInAResumedGroupOnlyAfterItHasEndedInTheOther() async throws {
         try await withStandardCluster(2) { cluster in
             let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }
-            let jobs = (0..<10).map { Job(name: "job \($0)") }
-            let new = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[1].address)]))
-            try await withThrowingTaskGroup(of: Void.self) { group in
-                defer { group.cancelAll() }
-                let replacements = jobs.map { $0.singleton(on: new) }
-                for job in jobs {
-                    group.addTask { try await job.singleton(on: peers[1]).run() }
+            let job = Job()
+            try await job.run(on: [peers[1]]) { _ in
+                try await job.run(on: [peers[0]]) { _ in
+                    try peers[0].setLink(to: peers[1], isBlocked: true)
+                    try await job.start(2)
+                    try peers[0].restrictDiscovery(to: [peers[1]])
+                    try await waitUntilResumed([peers[1]])
+                    #expect(try await job.start(3).peer === peers[1])
                 }
-                for job in jobs {
-                    try await job.start(1)
-                }
-                for peer in [peers[1], new] {
-                    try peers[0].setLink(to: peer, isBlocked: true)
-                }
-                try await ClusterClock.sleep(for: .seconds(seconds))
-                try await new.start()
-                for singleton in replacements {
-                    group.addTask { try await singleton.run() }
-                }
-                try await ClusterClock.sleep(for: .seconds(9.5))
-                for _ in 0..<45 {
-                    #expect(jobs.allSatisfy { $0.running.count == 1 })
-                    try await ClusterClock.sleep(for: .seconds(1))
-                }
-            }
-            await new.stop()
-        }
-    }
-
-    @Test(arguments: [false, true]) func newSingletonWaitsOnlyAfterARecentLoss(isRecent: Bool) async throws {
-        try await withStandardCluster(3) { cluster in
-            let peers = cluster.peers
-            for peer in peers.dropFirst() {
-                try peers[0].setLink(to: peer, isBlocked: true)
-            }
-            try await ClusterClock.sleep(for: .seconds(isRecent ? 15 : 80))
-            let start = ClusterClock.monotonicNow
-            try await Job().run(on: [peers[1]]) { _ in
-                #expect((isRecent ? .seconds(11) ..< .seconds(12) : Duration.zero ..< .seconds(1)).contains(elapsed(since: start)))
             }
         }
     }
@@ -345,9 +307,9 @@ private func name(ownedBy peer: CachePeer) throws -> String {
         }
     }
 
-    /// Both sides of a test cluster's partition continue at once, as real peers do after `isolationTimeout`.
+    /// Behind a firewall that rejects connections, each of two peers concludes that the other has crashed.
     @Test func higherTokenContinuesAfterAPartitionHeals() async throws {
-        try await withTestCluster(3) { cluster in
+        try await withTestCluster(2) { cluster in
             let job = Job(mayOverlap: true)
             try await job.run(on: cluster.peers) { holder in
                 try await cluster.divide([holder])

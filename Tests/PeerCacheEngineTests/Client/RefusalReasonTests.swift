@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func errorsNameALapsedLease() async throws {
-        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+        try await withTestCluster(5, configure: { $0.resumeDelay = .seconds(600) }) { cluster in
             let cache = cache(cluster.peers[0])
             let owner = cluster.peers[1]
             let key = try key(of: owner, isServed: true)

@@ -94,8 +94,8 @@ import Testing
         }
     }
 
-    @Test func cutOffPeerFailsAtOnceAndNamesTheMajority() async throws {
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(30) }) { cluster in
+    @Test func cutOffPeerFailsAtOnceAndSaysWhy() async throws {
+        try await withTestCluster(3, configure: { $0.resumeDelay = .seconds(30) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self, options: .cacheOnly()) }
             try await cluster.settle()
             let peer = cluster.peers[0]
@@ -116,7 +116,7 @@ import Testing
                 let start = ClusterClock.monotonicNow
                 let error = await #expect(throws: PeerCacheError.self) { try await call() }
                 #expect(ClusterClock.monotonicNow - start < Self.waitMax)
-                #expect(error?.message.contains("majority") == true)
+                #expect(error?.message.contains("The cache is not serving") == true)
                 #expect(error?.message.contains("lock") == false)
             }
         }

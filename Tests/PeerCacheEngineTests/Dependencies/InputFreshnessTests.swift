@@ -89,7 +89,7 @@ import Testing
             }
             return (products: products, pages: pages)
         }
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = make($0) }) { cluster in
+        try await withTestCluster(3, prepare: { _ = make($0) }) { cluster in
             let peers = cluster.peers
             let (products, pages) = make(peers[2])
             for other in peers.prefix(2) {

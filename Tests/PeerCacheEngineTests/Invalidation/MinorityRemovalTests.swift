@@ -11,7 +11,7 @@ import Testing
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MinorityRemovalTests {
     /// Runs `body` with three peers, of which the last is cut off.
     private func withMinority(_ body: (TestCluster, [Cache<Int, String>]) async throws -> Void) async throws {
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+        try await withTestCluster(3) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .reloadable()) }
             try await cluster.settle()
             try setLinks(in: cluster, isBlocked: true)

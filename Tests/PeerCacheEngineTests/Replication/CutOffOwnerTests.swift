@@ -19,7 +19,7 @@ import PeerCacheTestTraits
     /// Connections to the isolated owner are refused, so the majority quickly declares that the owner has crashed. At that point, the
     /// owner's lease is still far from expiring.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
-        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+        try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
             let isolated = cluster.peers[0]
             let others = Array(cluster.peers[1...])
             let rows = Self.rows(isolated)
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
     }
 
     @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+        try await withTestCluster(3, prepare: { _ = Self.rows($0) }) { cluster in
             let isolated = cluster.peers[0]
             let others = Array(cluster.peers[1...])
             let rows = Self.rows(isolated)
@@ -130,7 +130,7 @@ import PeerCacheTestTraits
                 peer.cache("acked\($0)", key: Int.self, value: String.self, options: .threeCopies(ackedBy: $0).with(nearFor: .zero))
             }
         }
-        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = caches($0) }) { cluster in
+        try await withTestCluster(5, prepare: { _ = caches($0) }) { cluster in
             let minority = cluster.peers[...1]
             let majority = cluster.peers[2...]
             let owner = cluster.peers[0]
@@ -182,7 +182,7 @@ import PeerCacheTestTraits
     /// and the owner may both be on the minority side of a partition. In that case, the owner would acknowledge the replay, but the
     /// majority would never see it.
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
-        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+        try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0]
             let owner = cluster.peers[1]
             let others = cluster.peers[2...]

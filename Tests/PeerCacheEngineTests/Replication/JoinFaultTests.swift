@@ -392,6 +392,7 @@ import PeerCacheTestTraits
         try await withTestCluster(3, prepare: { _ = rows($0) }) { cluster in
             let younger = cluster.peers[2]
             try await cluster.divide([younger])
+            try await waitUntilResumed([younger])
             try await ClusterClock.sleep(for: .seconds(1))
             let caller = try await cluster.join()
             for key in Self.rowKeys {
@@ -482,7 +483,7 @@ import PeerCacheTestTraits
     }
 
     @Test func unfinishedClearOfCutOffPeerSparesLaterWrites() async throws {
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+        try await withTestCluster(3) { cluster in
             let caches = cluster.peers.map { Self.sessions($0) }
             try await cluster.settle()
             let cutOff = cluster.peers[0]

@@ -270,8 +270,7 @@ import PeerCacheTestTraits
                 version.withLock(\.self)
             }
         }
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = (Self.sessions($0), loading($0)) })
-        {
+        try await withTestCluster(3, prepare: { _ = (Self.sessions($0), loading($0)) }) {
             cluster in
             let isolated = cluster.peers[0]
             let others = Array(cluster.peers[1...])

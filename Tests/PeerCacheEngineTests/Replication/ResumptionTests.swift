@@ -7,17 +7,17 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheTestSupport
 
-/// Tests what a minority serves once it has resumed as a separate cluster.
+/// Tests what a minority serves once discovery has let it resume.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ResumptionTests {
     private let keys = 0..<20
     private let rows = Rows()
 
     private func withPeers(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
-        // The timeouts differ, so that the members of a minority resume at different times.
-        let timeout = Lock(Duration.zero)
+        // The delays differ, so that the members of a minority resume at different times.
+        let delay = Lock(Duration.seconds(2))
         let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
-            timeout.withLock { $0 += .seconds(1) }
-            configuration.isolationTimeout = timeout.withLock { $0 }
+            delay.withLock { $0 += .seconds(1) }
+            configuration.resumeDelay = delay.withLock { $0 }
         }
         try await withTestCluster(count, configure: configure, body)
     }
@@ -62,27 +62,8 @@ import Testing
         }
     }
 
-    @Test func majorityKeepsTheValuesThatTheMinorityHasDropped() async throws {
-        try await withPeers(3) { cluster in
-            let caches = try await makeCaches(in: cluster)
-            setRows(to: "row")
-            try await expect("row", in: caches)
-            try await ClusterClock.sleep(for: .seconds(1))
-
-            let peer = cluster.peers[0]
-            try cluster.setLinks(of: [peer], areBlocked: true)
-            try await waitUntilResumed([peer])
-            #expect(peer.engine.store.usage(of: caches[0].untyped.index).entries == 0)
-
-            try cluster.setLinks(of: [peer], areBlocked: false)
-            try await cluster.settle()
-            setRows(to: "reloaded")
-            try await expect("row", in: caches)
-        }
-    }
-
     @Test func onlyAWaitingMinorityDropsItsValuesBeforeItSendsSlots() async throws {
-        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
+        try await withTestCluster(3) { cluster in
             let caches = try await makeCaches(in: cluster)
             setRows(to: "old")
             try await expect("old", in: caches)

@@ -166,7 +166,7 @@ struct Attack: Sendable {
         try await eventually("the fake members are gone", seconds: 360) {
             peer.snapshot().members.count { !["dead", "left"].contains($0.status) } == 1
         }
-        // When the fake members died, the peer lost its majority. It resumes serving only after `isolationTimeout`. Do not send a `get`
+        // When the fake members died, the peer lost its majority. It resumes serving only after discovery allows it. Do not send a `get`
         // before then. The connection that sends the `get` would join as another unresponsive member, and the peer would have to wait for
         // that member before taking over the slots.
         try await eventually("the peer is ready", seconds: 120) { peer.readiness.isReady }

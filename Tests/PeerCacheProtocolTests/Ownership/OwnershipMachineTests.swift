@@ -129,7 +129,7 @@ import Testing
 
     @Test func memberThatWithholdsItsWeightIsAVoter() {
         let view = situation { $0[1].record.weight = 0 }.view
-        var lease = OwnershipLease(me: view.me, duration: .seconds(3), writeDuration: .seconds(1), isolationTimeout: .seconds(30))
+        var lease = OwnershipLease(me: view.me, duration: .seconds(3), writeDuration: .seconds(1))
         lease.update(view, now: .zero)
         #expect(lease.voters.count == 4)
     }

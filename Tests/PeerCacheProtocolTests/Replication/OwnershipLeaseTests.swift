@@ -26,7 +26,7 @@ import PeerCacheTestTraits
     }
 
     private func joined(_ me: Int, of count: Int) -> OwnershipLease {
-        var lease = OwnershipLease(me: id(me), duration: .seconds(3), writeDuration: .milliseconds(500), isolationTimeout: .seconds(30))
+        var lease = OwnershipLease(me: id(me), duration: .seconds(3), writeDuration: .milliseconds(500))
         lease.update(view(count), now: .zero)
         #expect(lease.status == .lapsed, "a peer that is still searching is not authoritative")
         lease.join(now: .zero)
@@ -77,41 +77,53 @@ import PeerCacheTestTraits
         #expect(lease.generation > generation)
     }
 
-    @Test(arguments: [false, true]) func timeWithoutAPartnerExcludesPauses(isSuspended: Bool) {
-        var lease = joined(2, of: 2)
-        renew(&lease, by: [1], during: 1...2)
-        #expect(lease.lostPartner(now: Self.second(2)) == nil)
-        renew(&lease, by: [], during: 3...7)
-        #expect(lease.lostPartner(now: Self.second(7))?.unresponsiveFor == .seconds(5))
-        let resumedAt = Self.second(isSuspended ? 8 : 30)
-        if isSuspended {
-            lease.discardRenewals(suspendedFor: .seconds(20), now: resumedAt)
-        }
-        #expect(lease.lostPartner(now: resumedAt)?.unresponsiveFor == TimeSpan.zero)
-        lease.tick(now: resumedAt)
-        #expect(lease.lostPartner(now: resumedAt + .seconds(1))?.unresponsiveFor == .seconds(1))
-    }
-
-    @Test func lapseNamesMissingVotersAndCountsDownFromTheLastDeath() {
-        var lease = joined(1, of: 5)
-        #expect(lease.lapse(now: .zero) == nil)
-        renew(&lease, by: [2], during: 1...5)
-        #expect(lease.lapse(now: Self.second(5))?.missingVoters == [id(3), id(4), id(5)])
-        #expect(lease.lapse(now: Self.second(5))?.timeUntilIsolation == .seconds(30))
-        lease.update(view(5, departed: [3, 4, 5]), now: Self.second(5))
-        renew(&lease, by: [2], during: 6...15)
-        #expect(lease.lapse(now: Self.second(15))?.timeUntilIsolation == .seconds(20))
-        renew(&lease, by: [2], during: 16...35)
-        #expect(lease.lapse(now: Self.second(35)) == nil)
-    }
-
-    @Test func minorityContinuesOnlyAfterIsolationTimeout() {
+    @Test func timeAloneNeverLetsAMinorityContinue() {
         var lease = joined(1, of: 3)
         lease.update(view(3, departed: [2, 3]), now: Self.second(8))
-        renew(&lease, by: [], during: 9...37)
+        renew(&lease, by: [], during: 9...3_600)
         #expect(lease.status == .lapsed)
-        lease.tick(now: Self.second(38))
-        #expect(lease.status == .heldInIsolation)
+    }
+
+    @Test func memberThatDoesNotServeVotesOnlyForItsVoters() throws {
+        var lease = joined(3, of: 3)
+        lease.acknowledge(try #require(lease.pendingChange))
+        renew(&lease, by: [2], during: 1...8)
+        #expect(lease.answer(to: id(2), now: Self.second(8)) == .admits)
+        lease.update(view(3, departed: [1]), now: Self.second(8))
+        renew(&lease, by: [], during: 9...20)
+        lease.update(view(3), now: Self.second(20))
+        #expect(lease.answer(to: id(1), now: Self.second(20)) == .abstains)
+        #expect(lease.answer(to: id(2), now: Self.second(20)) == .votes)
+
+        lease.renew(by: id(2), answer: .abstains, sentAt: Self.second(20), now: Self.second(20))
+        #expect(lease.status == .lapsed)
+    }
+
+    @Test(arguments: [RenewalAnswer.admits, .votes]) func onlyAServingMajorityStopsCountingALostMember(answer: RenewalAnswer) {
+        var lease = joined(3, of: 3)
+        renew(&lease, by: [2], during: 1...7)
+        lease.renew(by: id(2), answer: answer, sentAt: Self.second(8), now: Self.second(8))
+        lease.update(view(3, departed: [1]), now: Self.second(8))
+        #expect(lease.voters == (answer == .admits ? [id(2)] : [id(1), id(2)]))
+    }
+
+    /// The majority may have dropped this peer before one of its members left.
+    @Test func minorityKeepsCountingAMemberThatHasLeft() {
+        var lease = joined(1, of: 3)
+        let lost = view(3, departed: [2, 3]).members
+        let left = view(3, departed: [3], cause: nil).members
+        lease.update(view(3, departed: [2, 3]), now: Self.second(8))
+        lease.update(MembershipView(me: id(1), members: [lost[0], lost[1], left[2]], version: 2, digest: 2), now: Self.second(9))
+        #expect(lease.status == .lapsed)
+    }
+
+    @Test(arguments: [false, true]) func newMemberBecomesAVoterOnceTheMajorityHasAnswered(isCutOff: Bool) {
+        var lease = joined(2, of: 2)
+        lease.update(view(ports: [1, 2, 3], dead: [], restarted: []), now: Self.second(1))
+        #expect(lease.voters == [id(1)])
+        renew(&lease, by: isCutOff ? [3] : [1, 3], during: 2...10)
+        #expect(lease.voters == (isCutOff ? [id(1)] : [id(1), id(3)]))
+        #expect((lease.status == .lapsed) == isCutOff)
     }
 
     /// Returns a view whose members, counting from 1, listen on the given ports.
@@ -189,7 +201,7 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [(pause: 32, isNoticed: false), (34, true)] as [(pause: Int64, isNoticed: Bool)])
-    func peerThatIsMajorityByItselfNoticesPauseBeyondIsolationTimeout(_ test: (pause: Int64, isNoticed: Bool)) throws {
+    func peerThatIsMajorityByItselfNoticesALongPause(_ test: (pause: Int64, isNoticed: Bool)) throws {
         var lease = joined(1, of: 2)
         lease.acknowledge(try #require(lease.pendingChange))
         #expect((lease.validUntil <= Self.second(test.pause)) == test.isNoticed)

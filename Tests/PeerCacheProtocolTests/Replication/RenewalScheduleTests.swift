@@ -18,12 +18,7 @@ import Testing
             let ids = (1...count).map { PeerID(high: UInt64($0), low: UInt64($0)) }
             let members = ids.map { Member(MemberRecord(id: $0, address: PeerAddress(host: "127.0.0.1", port: 1)), status: .alive) }
             let me = ids[count - 1]
-            lease = OwnershipLease(
-                me: me,
-                duration: .seconds(3),
-                writeDuration: GossipConfiguration().rejectionSpan,
-                isolationTimeout: .seconds(30)
-            )
+            lease = OwnershipLease(me: me, duration: .seconds(3), writeDuration: GossipConfiguration().rejectionSpan)
             lease.update(MembershipView(me: me, members: members, version: 1, digest: 1), now: now)
             lease.join(now: now)
             lease.acknowledge(try #require(lease.pendingChange))

@@ -154,29 +154,23 @@ import PeerCacheTestTraits
         #expect(cluster.pages.isEmpty, "no other peer took over, so the replicas are still current")
     }
 
-    @Test(arguments: [OwnershipLease.Status.held, .heldInIsolation])
-    func newcomerWaitsUntilTheMinorityResumes(status: OwnershipLease.Status) throws {
+    @Test func newcomerWaitsUntilTheMinorityResumes() throws {
         var cluster = try settled(1, copies: [2])
         cluster.handle(.leaseStatus(.lapsed), at: 0)
         try cluster.setPlacement([0, 1])
         cluster.run()
         #expect(cluster.servedCount(at: 1) == 0)
-        cluster.handle(.leaseStatus(status), at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run()
         #expect(cluster.servedCount(at: 1) == cluster.slots(ownedBy: 1).count)
     }
 
-    @Test func resumedOwnerWaitsUntilEveryMemberHasDroppedItsOldValues() throws {
+    @Test func resumedOwnerWaitsUntilItHasDroppedItsOldValues() throws {
         var cluster = try settled(2, copies: [2])
         cluster.handle(.leaseStatus(.lapsed), at: 1)
-        cluster.handle(.leaseStatus(.heldInIsolation), at: 0)
-        cluster.run()
-        #expect(cluster.servedCount(at: 0) == 0)
-
         cluster.machines[1].isDroppingOldValues = true
-        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
+        cluster.handle(.leaseStatus(.held), at: 1)
         cluster.run()
-        #expect(cluster.servedCount(at: 0) == 0)
         #expect(cluster.servedCount(at: 1) == 0)
 
         cluster.machines[1].isDroppingOldValues = false
@@ -203,21 +197,6 @@ import PeerCacheTestTraits
         #expect((meeting == nil) == wasPaused)
     }
 
-    @Test func survivorIsAMinorityUntilItsPartnerIsReplaced() throws {
-        var cluster = MachineCluster(peers: 3, copies: [2])
-        try cluster.setPlacement([0, 1])
-        cluster.run()
-        cluster.unresponsive = [0]
-        cluster.handle(.leaseStatus(.lapsed), at: 1)
-        try cluster.setPlacement([1])
-        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
-        cluster.run()
-        #expect(cluster.machines[1].isResumedMinority)
-
-        try cluster.setPlacement([1, 2])
-        #expect(!cluster.machines[1].isResumedMinority)
-    }
-
     @Test func newcomerWaitsForAMinorityWhoseMemberHadSteppedBack() throws {
         var cluster = MachineCluster(peers: 3, copies: [2])
         try cluster.setPlacement([0, 1])
@@ -232,7 +211,7 @@ import PeerCacheTestTraits
         cluster.run()
         #expect(cluster.servedCount(at: 2) == 0)
 
-        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
+        cluster.handle(.leaseStatus(.held), at: 1)
         cluster.run()
         #expect(cluster.servedCount(at: 2) == cluster.slots(ownedBy: 2).count)
     }
@@ -306,13 +285,27 @@ import PeerCacheTestTraits
         #expect(cluster.availability(of: slot, at: 1) == .unavailable)
     }
 
-    @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
+    @Test func peerThatContinuesAloneTakesNewTerms() throws {
+        var cluster = try settled(1, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first)
+        let oldTerm = try #require(cluster.machines[0].states[slot].copy?.term)
+        cluster.handle(.leaseStatus(.lapsed), at: 0)
+        cluster.run(seconds: 2)
+        cluster.handle(.continuedAlone, at: 0)
+        cluster.handle(.leaseStatus(.held), at: 0)
+        cluster.run()
+        #expect(try #require(cluster.machines[0].states[slot].copy?.term) > oldTerm)
+    }
+
+    /// A peer of 0.7.0 takes a new origin when it continues alone.
+    @Test func peerThatContinuedAloneSucceedsPausedOwner() throws {
         var cluster = try settled(2, copies: [2])
         let pausedSlot = try #require(cluster.slots(ownedBy: 0).first)
         let otherSlot = try #require(cluster.slots(ownedBy: 1).first)
         cluster.unresponsive = [0]
         try cluster.setPlacement([1])
-        cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
+        cluster.machines[1].origin = cluster.machines[1].now.reading
+        cluster.handle(.leaseStatus(.held), at: 1)
         cluster.run()
         cluster.unresponsive = []
         cluster.handle(.resumed, at: 0)

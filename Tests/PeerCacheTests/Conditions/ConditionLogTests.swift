@@ -82,7 +82,7 @@ import Testing
     @Test func lapsedLeaseIsReportedUntilTheMajorityResponds() async throws {
         @Sendable func configure(_ configuration: inout CachePeerConfiguration) {
             configuration.logger = log.logger
-            configuration.isolationTimeout = .seconds(600)
+            configuration.resumeDelay = .seconds(600)
         }
         try await withTestCluster(3, configure: configure) { cluster in
             let isolated = cluster.peers[0]
@@ -91,7 +91,7 @@ import Testing
             for other in others {
                 try await cluster.pause(other)
             }
-            try await eventually("the lapse is logged", seconds: 60) { hasLogged("warning Ownership lease has lapsed", about: voter) }
+            try await eventually("the lapse is logged", seconds: 60) { hasLogged("warning This peer is not serving", about: voter) }
             #expect(gauge("lease_lapsed", of: isolated) == 1)
             let status = isolated.metrics.recent.status(isolated.statistics)
             #expect(status.conditions.contains { $0.kind == .lapsedLease })
@@ -99,7 +99,7 @@ import Testing
             for member in cluster.members {
                 member.resume()
             }
-            try await eventually("the recovery is logged", seconds: 90) { hasLogged("notice Ownership lease is held again", about: voter) }
+            try await eventually("the recovery is logged", seconds: 90) { hasLogged("notice This peer is serving again", about: voter) }
             #expect(gauge("lease_lapsed", of: isolated) == 0)
         }
     }

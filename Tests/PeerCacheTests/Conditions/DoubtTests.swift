@@ -23,8 +23,8 @@ import Testing
             }
         }
         try await withTestCluster(2, configure: configure) { cluster in
-            let peer = cluster.peers[0]
-            try await cluster.pause(cluster.peers[1])
+            let (peer, partner) = cluster.pairByPrecedence
+            try peer.setLink(to: partner, isBlocked: true)
             try await eventually("the peer is in doubt", seconds: 180) { peer.cluster.isInDoubt && peer.readiness.isReady }
             try await body(peer, cluster)
         }
@@ -100,15 +100,15 @@ import Testing
             // These quorums let the survivor read by itself.
             let options = CacheOptions.strict(copies: 2, readFrom: 1, ackedBy: 2)
             let rows = rows
-            let caches = cluster.peers.map { peer in
+            let (peer, partner) = cluster.pairByPrecedence
+            let caches = [peer, partner].map { peer in
                 peer.cache("strict", key: Int.self, value: String.self, options: options) { rows.query($0) }
             }
             try await cluster.settle()
             rows.set(1, "old")
             try await caches[0].expect(1, "old")
 
-            let peer = cluster.peers[0]
-            try await cluster.pause(cluster.peers[1])
+            try peer.setLink(to: partner, isBlocked: true)
             rows.set(1, "new")
             try await eventually("the peer is in doubt", seconds: 180) { peer.cluster.isInDoubt }
             try await ClusterClock.sleep(for: Self.ageMax)
@@ -126,7 +126,8 @@ import Testing
             await #expect(throws: PeerCacheError.self) { try await products.invalidateConfirmed(tagged: "row") }
             await #expect(throws: PeerCacheError.self) { try await products.invalidateAllConfirmed() }
 
-            try await cluster.resume(cluster.peers[1])
+            try peer.setLink(to: cluster.pairByPrecedence.loser, isBlocked: false)
+            try await cluster.settle()
             try await ClusterClock.sleep(for: Self.ageMax)
             try await products.invalidateConfirmed(1)
             try await products.set(1, "new")
@@ -137,7 +138,7 @@ import Testing
 
     @Test func logMetricAndAdminPageReportTheDoubt() async throws {
         try await withPeerInDoubt { peer, cluster in
-            let address = try #require(cluster.peers[1].address)
+            let address = try #require(cluster.pairByPrecedence.loser.address)
             try await ClusterClock.sleep(for: .seconds(40))
             let warnings = log.lines.filter { $0.hasPrefix("warning Cannot reach any discovered peer") && $0.contains(address) }
             #expect(warnings.count >= 2)

@@ -112,7 +112,6 @@ import Testing
             try CacheProcess(cluster: "shop", mode: .test, environment: ["PEERCACHE_DNS": "incomplete"]) { configuration in
                 configuration.bind.host = "0.0.0.0"
                 configuration.role = .observer
-                configuration.requiredPeers = 3
                 configuration.tier = .store(tier)
                 configuration.limits.valueBytesMax = 100
             }

@@ -38,12 +38,17 @@ package struct Simulation: Sendable {
 
     private func run() async -> HistoryReport {
         var violations: [String] = []
+        let watch = Task { await deployment.watchForTwoGroups() }
         do {
             try await startCluster()
             try await playEpisodes()
             await readEverything()
         } catch {
             violations.append("\(error)")
+        }
+        watch.cancel()
+        if let twoGroups = await watch.value {
+            violations.append(twoGroups)
         }
         for instance in deployment.running {
             if let defect = instance.peer?.storeDefect {

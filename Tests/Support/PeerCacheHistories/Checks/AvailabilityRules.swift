@@ -60,7 +60,7 @@ package enum AvailabilityRules {
         guard case .failed = call.outcome, call.operation.kind != .reload else { return false }
         return history.faults.contains { fault in
             guard isolatingFaults.contains(fault.kind), fault.victims.contains(call.instance) else { return false }
-            let end = min(call.end, fault.repairedAt, fault.start + Deployment.isolationTimeout)
+            let end = min(call.end, fault.repairedAt)
             return call.start > fault.start + cutOffDetectionTime && end - call.start > call.databaseTime + waitMax
         }
     }

@@ -60,8 +60,7 @@ package enum CallRules {
             guard isolatingFaults.contains(fault.kind), fault.victims.contains(call.instance) else { return false }
             // Two instances can be a minority of the cluster, but a quorum of one key's voters.
             guard kind != .quorumWrite || fault.victims.count == 1 else { return false }
-            let end = min(fault.repairedAt, fault.start + Deployment.isolationTimeout)
-            return call.start > fault.start + writeLeaseDuration && call.end < end
+            return call.start > fault.start + writeLeaseDuration && call.end < fault.repairedAt
         }
     }
 }

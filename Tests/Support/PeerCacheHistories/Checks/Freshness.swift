@@ -51,8 +51,10 @@ package struct Freshness: Sendable {
 
     /// How long a change may take to reach all replicas, and to leave its caller's journal, if nothing fails.
     private static let replicationTime = Duration.seconds(1)
+    /// An instance that is cut off has lost its lease by this time.
+    private static let lapseTime = Duration.seconds(5)
     /// The faults whose victims can run as a cluster of their own.
-    private static let separatingFaults: [Episode.Kind] = [.longPartition, .loneStart, .failingDiscovery]
+    private static let separatingFaults: [Episode.Kind] = [.loneStart, .failingDiscovery]
 
     package var faultTolerance: FaultTolerance
     package var durability = Durability.reloadable
@@ -93,7 +95,7 @@ package struct Freshness: Sendable {
         }
         guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
         let binding = successors(of: seen, among: changes, in: history).last { change in
-            binds(change.call, read, in: history) && !mayLoseToLoad(change) && !mayLoseInMerge(change, in: history)
+            binds(change.call, read, in: history) && !mayLoseToLoad(change)
         }
         guard let binding else { return nil }
         let result = version.map { "version \($0)" } ?? "nil"
@@ -135,14 +137,6 @@ package struct Freshness: Sendable {
         change.followsLoadClosely && isOrderedByWallClocks
     }
 
-    /// If a minority resumes as a separate cluster, the majority's value wins against a write that the minority could not replicate.
-    private func mayLoseInMerge(_ change: Change, in history: History) -> Bool {
-        guard durability == .onceReplicated, !change.isRemoval else { return false }
-        return history.faults.contains { fault in
-            fault.kind == .longPartition && fault.victims.contains(change.call.instance) && exposes(fault, change.call)
-        }
-    }
-
     private func binds(_ change: Call, _ read: Call, in history: History) -> Bool {
         guard change.outcome == .succeeded, change.end < read.start else { return false }
         if writerSeesChange, change.instance == read.instance {
@@ -159,12 +153,13 @@ package struct Freshness: Sendable {
         fault.start <= change.end + Self.replicationTime && change.start <= fault.settledAt
     }
 
-    /// A minority drops its reloadable values when it resumes, which is no sooner than the isolation timeout. Until then, it loads locally.
-    private func mustReload(after fault: Episode, _ change: Call, _ read: Call) -> Bool {
+    /// A minority loads its reloadable values locally once its lease has lapsed.
+    private func mustReload(during fault: Episode, _ change: Call, _ read: Call) -> Bool {
         guard fault.kind == .longPartition, durability == .reloadable, faultTolerance != .victimsOnly else { return false }
-        guard fault.victims.contains(read.instance), !fault.victims.contains(change.instance) else { return false }
-        let earliestResumption = fault.start + Deployment.isolationTimeout
-        return change.end + recoveryTime < earliestResumption && earliestResumption < read.start && read.end < fault.repairedAt
+        guard fault.victims.contains(read.instance), !fault.victims.contains(change.instance), change.queuedUntil == nil else {
+            return false
+        }
+        return max(fault.start + Self.lapseTime, change.end + nearFor + lag) < read.start && read.end < fault.repairedAt
     }
 
     private func isConfirmedEverywhere(_ change: Call) -> Bool {
@@ -181,8 +176,7 @@ package struct Freshness: Sendable {
             return true
         }
         let involvesVictim = fault.victims.contains(change.instance) || fault.victims.contains(read.instance)
-        guard Self.separatingFaults.contains(fault.kind), involvesVictim else { return false }
-        return fault.kind != .longPartition || read.end > fault.start + Deployment.isolationTimeout
+        return Self.separatingFaults.contains(fault.kind) && involvesVictim
     }
 
     /// Whether the writer, the reader and the key's owners were all healthy, so that the fault gives the read no reason to be stale.
@@ -204,7 +198,7 @@ package struct Freshness: Sendable {
         if read.source != .unknown, bindsEveryNearCache(change), !mayUndo(change, in: fault, before: read, in: history) {
             return false
         }
-        guard !spares(fault, change, read), !mustReload(after: fault, change, read) else { return false }
+        guard !spares(fault, change, read), !mustReload(during: fault, change, read) else { return false }
         if sharesLocalLoad(read, startedBefore: change, in: fault) {
             return true
         }

@@ -1,6 +1,7 @@
 package import PeerCache
 import PeerCacheCore
 import PeerCacheEngine
+import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheRPC
 
@@ -17,6 +18,10 @@ extension CachePeer {
     package func ownsKey(_ key: [UInt8], in cacheName: String) -> Bool {
         guard let cache = engine.caches[cacheName] else { return false }
         return cluster.routing.owner(cache.descriptor.hash(key)) == cluster.me
+    }
+
+    package func hasDeclaredDead(_ other: CachePeer) -> Bool {
+        cluster.routing.view?.member(other.cluster.me)?.status == .dead
     }
 
     package var findsAllMembersHealthy: Bool {

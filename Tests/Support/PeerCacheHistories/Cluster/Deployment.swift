@@ -29,13 +29,12 @@ final class Deployment: Sendable {
     }
 
     static let requestTimeout = Duration.seconds(2)
-    static let isolationTimeout = Duration.seconds(25)
     /// A storm, or a crash in a cluster of two, can lose the quorum of a strict cache. No other fault lasts this long for two peers.
     private static let strictResetAfter = Duration.seconds(40)
     private static let firstPort = 7_000
     private static let delayBetweenRegions = Duration.milliseconds(40)
     private static let pollInterval = Duration.milliseconds(50)
-    /// A peer that has lost all others needs more than a minute to declare them dead, and then waits for the isolation timeout.
+    /// A peer that has lost all others needs more than a minute to declare them dead, and then waits until it may resume.
     private static let waitMax = Duration.seconds(240)
 
     let scenario: Scenario
@@ -90,7 +89,6 @@ final class Deployment: Sendable {
         configuration.memory = .megabytes(4)
         configuration.eviction = scenario.evictsLeastRecentlyUsed ? .lru : .tinyLFU
         configuration.requestTimeout = Self.requestTimeout
-        configuration.isolationTimeout = Self.isolationTimeout
         configuration.failureDetection = scenario.detectsFailuresFast ? .fast : .standard
         configuration.minimumPeers = 2
         configuration.strictResetAfter = Self.strictResetAfter
@@ -130,6 +128,24 @@ final class Deployment: Sendable {
             let condition: LinkCondition = other.region == instance.region ? .healthy : .slow(Self.delayBetweenRegions)
             instance.process.setLink(to: other.process, condition)
         }
+    }
+
+    // MARK: Groups
+
+    /// Runs until it is cancelled. Returns a description if it has found two instances that serve, and have declared each other dead.
+    func watchForTwoGroups() async -> String? {
+        while !Task.isCancelled {
+            let episode = recorder.history.episodes.last
+            let isAllowed = episode?.kind.allowsTwoGroups == true && episode?.settledAt == .never
+            let serving = running.filter { $0.peer?.isAuthoritative == true }
+            for (index, first) in serving.enumerated() where !isAllowed {
+                for second in serving[..<index] where first.hasDeclaredDead(second) && second.hasDeclaredDead(first) {
+                    return "Instances \(second.number) and \(first.number) serve in separate groups at \(recorder.now)"
+                }
+            }
+            await recorder.sleep(for: Self.pollInterval)
+        }
+        return nil
     }
 
     // MARK: Waiting
@@ -188,5 +204,12 @@ final class Deployment: Sendable {
             await recorder.sleep(for: Self.pollInterval)
         }
         return true
+    }
+}
+
+extension Instance {
+    fileprivate func hasDeclaredDead(_ other: Instance) -> Bool {
+        guard let peer, let otherPeer = other.peer else { return false }
+        return peer.hasDeclaredDead(otherPeer)
     }
 }

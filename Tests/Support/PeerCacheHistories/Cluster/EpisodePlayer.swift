@@ -7,6 +7,8 @@ struct EpisodePlayer {
     private static let relapsesMax = 100
     /// An instance that has been sick for this long must have given up its slots.
     private static let stepBackTimeMax = Duration.seconds(10)
+    /// The victim declares the others dead, and could then resume, in less time than this.
+    private static let longOutage = Duration.seconds(90)
     /// No workload has more replicas, so a larger cluster can do without one owner.
     private static let copiesMax = 3
 
@@ -85,7 +87,7 @@ struct EpisodePlayer {
         case .splitBrain:
             await cutOff(chooseVictims(instances.count / 2), .rejecting, for: drawOutage())
         case .longPartition:
-            try await separate(chooseVictim())
+            await cutOffForLong(chooseVictim())
         case .failingDiscovery:
             await startWithoutDiscovery()
         case .partialJoin:
@@ -234,15 +236,11 @@ struct EpisodePlayer {
 
     // MARK: Separate clusters
 
-    private func separate(_ victim: Instance) async throws {
+    private func cutOffForLong(_ victim: Instance) async {
         // The victim still reaches the other regions.
         let majority = others(than: [victim]).filter { $0.region == region }
         deployment.setLinks(between: [victim], and: majority, .dropping)
-        await letFaultLast(for: .seconds(15), without: [victim])
-        victim.enter(.separated)
-        try await deployment.wait(until: "the victim has resumed alone") { victim.peer?.isAuthoritative == true }
-        await recorder.sleep(upTo: .seconds(5))
-        try await merge(victim)
+        await letFaultLast(for: Self.longOutage, without: [victim])
     }
 
     private func startWithoutDiscovery() async {
@@ -274,7 +272,7 @@ struct EpisodePlayer {
 
     // MARK: Overlapping faults
 
-    /// Kills fewer instances than the cluster can lose at once, and ends long before a minority could resume on its own.
+    /// Kills fewer instances than the cluster can lose at once.
     ///
     /// If the last two instances reject each other, both continue. A storm avoids that `splitBrain`, which only strict caches tolerate.
     private func storm() async {
@@ -313,7 +311,7 @@ struct EpisodePlayer {
 
     // MARK: Helpers
 
-    /// Half of the outages are too short for the failure detector to notice. All end before the isolation timeout.
+    /// Half of the outages are too short for the failure detector to notice.
     func drawOutage() -> Duration {
         recorder.duration(upTo: recorder.oneIn(2) ? Episode.briefOutageMax : .seconds(20))
     }

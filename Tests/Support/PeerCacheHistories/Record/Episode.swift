@@ -23,7 +23,7 @@ package struct Episode: Sendable, CustomStringConvertible {
         case flakyConnections
         /// Two instances cannot reach each other, but both reach the rest.
         case brokenLink
-        /// A minority is cut off for less than the isolation timeout.
+        /// A minority is cut off for up to 20 seconds.
         case partition
         /// An instance's packets are dropped in one direction, so it either hears the others or is heard by them.
         case oneWayPartition
@@ -35,7 +35,7 @@ package struct Episode: Sendable, CustomStringConvertible {
         case unnoticedHandoff
         /// A firewall divides the cluster in half, and each side may conclude that the other has crashed. Only strict caches tolerate this.
         case splitBrain
-        /// An instance is cut off until it has resumed as a separate cluster.
+        /// An instance is cut off for longer than any timer runs. It must not serve in that time.
         case longPartition
         /// An instance starts while its discovery fails, and finds its cluster once discovery recovers.
         case failingDiscovery
@@ -53,15 +53,18 @@ package struct Episode: Sendable, CustomStringConvertible {
         /// Whether the episode is a failure. The other episodes are routine, and no call may notice them.
         package var isFault: Bool { self != .deploy && self != .scaling }
 
-        var separatesVictim: Bool { self == .longPartition || self == .loneStart }
+        var separatesVictim: Bool { self == .loneStart }
+
+        /// Whether the episode breaks an assumption of the rule that only one group serves (`one-group.md`).
+        var allowsTwoGroups: Bool { self == .loneStart || self == .splitBrain }
 
         /// Whether the other instances, and the links between them, stay healthy and remain one cluster.
         var affectsOnlyVictims: Bool {
             switch self {
             case .kill, .killAfterReset, .machineLoss, .pause, .throttling, .blockedPool, .slowNetwork, .flakyConnections, .brokenLink,
-                .partition, .oneWayPartition, .firewall, .firewalledPair, .unnoticedHandoff:
+                .partition, .longPartition, .oneWayPartition, .firewall, .firewalledPair, .unnoticedHandoff:
                 true
-            case .deploy, .scaling, .congestion, .splitBrain, .longPartition, .failingDiscovery, .partialJoin, .busyJoin, .loneStart,
+            case .deploy, .scaling, .congestion, .splitBrain, .failingDiscovery, .partialJoin, .busyJoin, .loneStart,
                 .regionOutage, .storm:
                 false
             }
