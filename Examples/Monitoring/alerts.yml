@@ -20,7 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: "Peers of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} have different member lists"
-          description: "The cluster is partitioned, and some keys have two owners. Check that every peer can reach every other peer's port."
+          description: "The cluster is partitioned, so some peers do not serve. Check that every peer can reach every other peer's port."
       - alert: PeerCachePeersMissing
         expr: |
           peercache_members != on (cluster, region) group_left count by (cluster, region) (peercache_owned_slots > 0)
@@ -63,8 +63,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has lost its ownership lease"
-          description: "It cannot reach a majority, so calls without a fallback fail. Its admin page names the missing peers, and says when it continues alone."
+          summary: "{{ $labels.instance }} is not serving"
+          description: "Sessions and claims fail there, and no singleton runs. Its log and its admin page name the missing addresses. Start those instances or open the peer port to them, and check that discovery works and lists no retired address."
       - alert: PeerCacheInDoubt
         expr: |
           peercache_in_doubt > 0
@@ -73,7 +73,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} cannot reach any discovered peer"
-          description: "A firewall probably blocks the peer port, so it shares no sessions or invalidations. Its log and its admin page name the addresses."
+          description: "A firewall probably blocks the peer port, or discovery lists a retired address, so it may miss invalidations. Its log and its admin page name the addresses."
       - alert: PeerCacheTakeoverWaiting
         expr: |
           peercache_takeover_waiting > 0
@@ -93,7 +93,7 @@ groups:
           severity: critical
         annotations:
           summary: "Operations on cache {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are failing with {{ $labels.code }}"
-          description: "Failed owners are replaced within seconds, so check the network, the tier (Redis) if you use one, and whether enough peers run for strict caches and requiredPeers."
+          description: "Failed owners are replaced within seconds, so check the network, the tier (Redis) if you use one, and whether enough peers run for strict caches."
       - alert: PeerCacheLoadsRefused
         expr: |
           increase(peercache_loads_refused_total[5m]) > 0

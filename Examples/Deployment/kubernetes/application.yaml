@@ -9,6 +9,7 @@ spec:
   publishNotReadyAddresses: true # Peers must discover each other before they are ready.
   selector:
     app: shop
+    peercache: peer # A listed pod without a peer would keep a new cluster from starting.
   ports:
     - name: peers
       port: 7600
@@ -43,7 +44,7 @@ spec:
     metadata:
       labels:
         app: shop
-        peercache: peer # for the network policy
+        peercache: peer # for the headless service and the network policy
     spec:
       terminationGracePeriodSeconds: 45 # Covers the 5 s preStop hook, 10 s for open requests and 30 s for the stop.
       automountServiceAccountToken: false
@@ -55,6 +56,15 @@ spec:
         fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
+      tolerations: # Replaces the pod of a lost node within two minutes, because the survivor of two pods may be waiting for that.
+        - key: node.kubernetes.io/unreachable
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 30
+        - key: node.kubernetes.io/not-ready
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 30
       topologySpreadConstraints: # these replace the scheduler's defaults, so machines must be listed too
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

@@ -10,6 +10,7 @@ spec:
   publishNotReadyAddresses: true # Peers must discover each other before they are ready.
   selector:
     app: stateful-shop
+    peercache: peer # A listed pod without a peer would keep a new cluster from starting.
   ports:
     - name: peers
       port: 7600
@@ -33,7 +34,7 @@ metadata:
 spec:
   serviceName: stateful-shop-peers
   replicas: 3
-  podManagementPolicy: Parallel # strict caches and `requiredPeers` keep a lone first pod unready; updates still go one by one
+  podManagementPolicy: Parallel # strict caches keep a lone first pod unready; updates still go one by one
   selector:
     matchLabels:
       app: stateful-shop
@@ -41,7 +42,7 @@ spec:
     metadata:
       labels:
         app: stateful-shop
-        peercache: peer # for the network policy
+        peercache: peer # for the headless service and the network policy
     spec:
       terminationGracePeriodSeconds: 45 # Covers the 5 s preStop hook, 10 s for open requests and 30 s for the stop.
       automountServiceAccountToken: false
