@@ -18,6 +18,8 @@ extension Cluster {
         let duration = SicknessReports.report(to: connection.peer, sickMembers: health.sickMembers) { member in
             routing.placement.index(of: member) != nil
         }
-        return .renewed(answer, isCutOff: health.isCutOff, sickFor: duration ?? .zero)
+        // A peer that waits for admission holds up no takeover. Its reports would fail the first calls of a group that has just formed.
+        let isCutOff = health.isCutOff && lifecycle.hasJoined
+        return .renewed(answer, isCutOff: isCutOff, sickFor: duration ?? .zero)
     }
 }
