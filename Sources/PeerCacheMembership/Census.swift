@@ -1,6 +1,6 @@
 package import PeerCacheCore
 
-/// What a peer has found at each address that discovery lists. It tells whether another group may be serving (`one-group.md`).
+/// The state of each address that discovery lists. It tells whether another group may be serving (`one-group.md`).
 package struct Census: Sendable {
     package enum Finding: Hashable, Sendable {
         /// A member that is not suspected, which may be this peer.

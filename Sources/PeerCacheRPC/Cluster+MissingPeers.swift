@@ -12,7 +12,7 @@ extension Cluster {
     /// Whether this peer may be missing the invalidations of other instances (`membership.md, "Peers in doubt"`).
     package var isInDoubt: Bool { !unreachedAddresses.isEmpty }
 
-    /// What to do if this peer's group does not serve. It completes ``outage``.
+    /// The remedy for a group that does not serve. It completes ``outage``.
     package static let outageRemedy =
         "start the missing instances or open the peer port to them, and check that `discovery` lists all instances and no retired address"
 

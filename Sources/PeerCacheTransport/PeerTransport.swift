@@ -119,7 +119,7 @@ package final class PeerTransport: Sendable {
     /// The discovered addresses that this peer cannot reach. This is empty if it knows another member.
     package var unreachedAddresses: [UnreachedAddress] { membership?.unreachedAddresses ?? [] }
 
-    /// What this peer has found at the addresses that discovery lists, or `nil` if they say nothing about its group.
+    /// The state of the addresses that discovery lists, or `nil` if they say nothing about its group.
     package var census: Census? { configuration.discovery == nil ? nil : membership?.census }
 
     /// Repeats the discovery lookup soon.

@@ -8,7 +8,7 @@ internal import PeerCacheMembership
 ///
 /// This is a pure state machine, and a part of the ``OwnershipLease``.
 package struct Arbiter: Sendable {
-    /// What the lease knows about the members that it asks for renewals.
+    /// The recent responses of the members that the lease asks for renewals.
     struct Contact {
         /// The members that count toward the majority, without the lost ones.
         var memberCount: Int
@@ -37,7 +37,7 @@ package struct Arbiter: Sendable {
     private var completeAt = MonotonicTime.distantPast
     /// The time of the latest lookup in which at most half of the addresses were silent.
     private var confirmedAt = MonotonicTime.distantPast
-    /// The period in which this peer has had a reason to resume.
+    /// The period in which this peer has had most of the listed addresses, or has been admitted by a serving member.
     private var claim: ClosedRange<MonotonicTime>?
     private var lastLossAt = MonotonicTime.distantPast
     private var deadline = MonotonicTime.distantFuture
@@ -71,7 +71,7 @@ package struct Arbiter: Sendable {
         }
     }
 
-    /// Call this when the lease lapses. What this peer had while it served is no reason to resume.
+    /// Call this when the lease lapses. A majority of the list from before the lapse must not count toward the delay.
     mutating func restartWait(now: MonotonicTime) {
         lastLossAt = now
     }

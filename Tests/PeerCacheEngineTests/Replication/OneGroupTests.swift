@@ -152,7 +152,7 @@ import Testing
         }
     }
 
-    @Test func clusterThatMissesNobodyNeedsNoDiscovery() async throws {
+    @Test func completeClusterNeedsNoDiscovery() async throws {
         try await SplitPlatform.run { platform in
             let peers = try await platform.startCluster(of: 3)
             try platform.cutOff([peers[2]])

@@ -7,7 +7,7 @@ import Testing
 
 /// Runs peers with default timers on a simulated network that can be split, and answers their lookups.
 final class SplitPlatform: Sendable {
-    /// What the name server tells a peer.
+    /// The name server's answer to a peer's lookups.
     enum Lookups: Sendable {
         case current
         /// The list as it was 30 seconds ago.
