@@ -7,12 +7,8 @@ extension GossipMachine {
     package var bootstrapStatus: BootstrapStatus? {
         guard stage == .joined, !members.values.contains(where: isOtherPresentMember) else { return nil }
         for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
-            switch entry.reason {
-            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate:
+            if entry.reason != .isSelf {
                 return .foreign(address, entry.reason)
-            // The census keeps this peer from founding a second cluster beside such an instance.
-            case .version, .settings, .isSelf:
-                break
             }
         }
         if hasAddressesToTry {

@@ -216,9 +216,6 @@ import PeerCacheTestTraits
             _ = bench.handle(.connection(id, .refused))
         }
         _ = bench.handle(.connection(3, .foreign(reason)))
-        guard reason != .version, reason != .settings else {
-            return #expect(bench.machine.bootstrapStatus == nil)
-        }
         guard case .foreign(let address, reason) = bench.machine.bootstrapStatus else {
             Issue.record("\(bench.machine.bootstrapStatus as Any)")
             return
