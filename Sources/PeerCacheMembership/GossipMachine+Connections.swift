@@ -195,6 +195,8 @@ extension GossipMachine {
         }
         connections[id] = nil
         link.open.removeAll { $0.id == id }
+        // If an ICMP error precedes the timeout, Linux reports that error instead.
+        link.hasTimedOut = outcome == .timedOut || outcome == .refused
         links[peer] = link
         if outcome == .closedByPeer(.clockSkew), let member = members[peer] {
             handleClockSkewClose(by: member)

@@ -85,8 +85,11 @@ extension GossipMachine {
     // MARK: Evidence
 
     /// Records that a dial to the member was refused, or that another cluster responded at its address.
+    ///
+    /// A crash also closes the member's connections. If one is still open or has timed out, the rejection may come from a firewall.
     mutating func recordRejectedDial(_ peer: PeerID) {
         guard let member = members[peer], member.status.isPlaced else { return }
+        guard !isConnected(to: peer), links[peer]?.hasTimedOut != true else { return }
         openCrashVote(about: member)
         guard var crashVote = crashVotes[peer] else { return }
 

@@ -129,7 +129,7 @@ extension GossipMachine {
         switch dial.target {
         case .candidate:
             dialSeeds()
-        case .deadMember, .duplicate:
+        case .additional, .deadMember, .duplicate:
             break
         case .tunnel, .tunnelReplacement:
             break
@@ -137,10 +137,6 @@ extension GossipMachine {
             handleFailedDialBack(to: peer, at: dial.address)
         case .crashVote(let peer):
             if outcome.isRejection {
-                recordRejectedDial(peer)
-            }
-        case .additional(let peer):
-            if outcome.isRejection, links.contains(peer) {
                 recordRejectedDial(peer)
             }
         case .member(let peer):

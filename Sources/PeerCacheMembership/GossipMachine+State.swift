@@ -22,6 +22,8 @@ extension GossipMachine {
 
         /// The open connections, oldest first. There are at most `Link.openMax`.
         var open: [Connection] = []
+        /// Whether the last connection ended without a packet from the member's machine.
+        var hasTimedOut = false
         /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
         var lastReceivedAt: Instant
         /// When the next regular dial to the member is due.

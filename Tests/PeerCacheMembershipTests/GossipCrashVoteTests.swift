@@ -85,6 +85,19 @@ import PeerCacheTestTraits
         #expect(refuse(bench, answering: [], for: .milliseconds(200)).events == [.dead(peer.id, cause: .crashed)])
     }
 
+    /// A firewall that answers with ICMP errors refuses new connections, but lets the open one run into its timeout.
+    @Test(arguments: [nil, GossipMachine.ConnectionOutcome.timedOut, .refused])
+    func refusalsConfirmNoCrashUnlessTheMemberHasClosedItsConnection(outcome: GossipMachine.ConnectionOutcome?) throws {
+        let (bench, connections) = try bench([7])
+        var effects: [GossipMachine.Effect] = []
+        if let outcome {
+            effects = bench.handle(.connection(try #require(connections[7]), outcome))
+        }
+        effects += refuse(bench, answering: [], for: .seconds(60))
+        #expect(effects.events.contains(.dead(peer.id, cause: .silent)))
+        #expect(!effects.events.contains(.dead(peer.id, cause: .crashed)))
+    }
+
     /// If no member responds to a watcher, the watcher itself may be cut off from the cluster.
     @Test func isolatedWatcherDoesNotVote() throws {
         let (bench, connections) = try bench([3, 7, 8])
