@@ -34,6 +34,8 @@ package struct Arbiter: Sendable {
     private var census: Census?
     /// The members that were declared dead for not responding and may be running in another group, with the time of their loss.
     private var absent = SortedMap<PeerID, MonotonicTime>()
+    /// The time at which each suspected member stopped responding to this group.
+    private var suspectedAt = SortedMap<PeerID, MonotonicTime>()
     private var completeAt = MonotonicTime.distantPast
     /// The time of the latest lookup in which at most half of the addresses were silent.
     private var confirmedAt = MonotonicTime.distantPast
@@ -85,9 +87,22 @@ package struct Arbiter: Sendable {
         for member in view.members where member.cause == .silent {
             guard let previous, previous.member(member.record.id)?.cause != .silent else { continue }
             absent[member.record.id] = now
-            lastLossAt = now
+            // A peer that is alone can take long to declare the death, but the member has been out of contact since the suspicion.
+            lastLossAt = max(lastLossAt, suspectedAt[member.record.id] ?? now)
         }
         absent.removeAll { id, _ in !view.isLost(id) }
+        recordSuspicions(in: view, after: previous, now: now)
+    }
+
+    private mutating func recordSuspicions(in view: MembershipView, after previous: MembershipView?, now: MonotonicTime) {
+        suspectedAt.removeAll { id, _ in view.member(id)?.status != .suspect }
+        for member in view.members where member.status == .suspect {
+            let id = member.record.id
+            let hasRefuted = previous?.member(id)?.record.incarnation != member.record.incarnation
+            if hasRefuted || !suspectedAt.contains(id) {
+                suspectedAt[id] = now
+            }
+        }
     }
 
     /// Also counts the lost members that discovery lists, but whose deaths precede this peer.

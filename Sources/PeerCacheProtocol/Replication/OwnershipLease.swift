@@ -26,51 +26,35 @@ package struct OwnershipLease: Sendable {
         fileprivate let generation: UInt64
     }
 
-    private struct Voter: Sendable {
-        /// The time at which this peer sent the latest renewal that the voter has acknowledged.
-        var renewedAt: MonotonicTime
-        /// The time at which this peer learned of the voter's death. It is set only if the voter was declared dead for not responding.
-        var lostAt: MonotonicTime?
-        /// Whether this peer has been without a connection to the voter since that renewal. The voter may then be confirming a crash.
-        var wasDisconnected = false
-        /// Whether the voter was serving at that renewal.
-        var isServing = true
+    /// The ways in which the lease is regained. Each one includes the consequences of the one before.
+    private enum Comeback: Comparable {
+        case withMajority
+        /// Another group may have served since this peer last held the lease.
+        case asMinority
+        /// The arbiter has let this peer resume, so it cannot compare its values with that group's.
+        case alone
     }
 
-    /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
-    package static let votersMax = 15
-    private static let voteWeight = 2
-    /// The voter with the lowest ID has half a vote more than the others, which breaks a tie.
-    private static let tieBreakingVoteWeight = 3
+    package static let votersMax = LeaseVoters.countMax
     /// Longer durations and suspensions are clamped, so that a time in the distant past or future stays far from the present.
     private static let durationMax = TimeSpan.max / 4
     private static let suspensionMax = TimeSpan.max / 8
     /// How long a peer of 0.7.0 waits by default before it continues without its partner.
     private static let olderPeersPatience = TimeSpan.seconds(30)
 
-    private let me: PeerID
     private let duration: TimeSpan
     private let writeDuration: TimeSpan
     /// How long this peer's own vote outlasts a pause, if that vote is a majority.
     private let ownVoteDuration: TimeSpan
     private var arbiter: Arbiter
-    /// The members that count toward the majority. An unresponsive member is removed only while this peer holds the lease. Otherwise each
-    /// side of a partition would keep removing the other side's members until it had a majority of its own.
-    private var members = SortedMap<PeerID, Voter>()
-    /// The members that are about to become voters, with the time at which this peer learned of them.
-    private var candidates = SortedMap<PeerID, MonotonicTime>()
-    /// The time at which this peer sent the latest request that each member has answered, even if it has abstained.
-    private var answeredAt = SortedMap<PeerID, MonotonicTime>()
-    /// The same for the latest request that a serving member has answered.
+    private var votes: LeaseVoters
+    /// The time at which this peer sent the latest request that a serving member has answered.
     private var admittedAt = MonotonicTime.distantPast
     /// Whether this peer has finished searching for its cluster. It cannot hold the lease before that.
     private var hasJoined = false
-    /// Whether another group may have served since this peer last held the lease.
-    private var wasMinority = false
-    /// Whether the arbiter has let this peer resume, so that it cannot compare its values with that group's.
-    private var isResumingAlone = false
+    /// How the lease will be regained, as far as is known.
+    private var comeback = Comeback.withMajority
     private var tickedAt = MonotonicTime.distantPast
-    private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
     /// A counter that increases with every change of ``status``, and after a long pause.
@@ -93,12 +77,11 @@ package struct OwnershipLease: Sendable {
     ///   - writeDuration: How long a renewal is valid for writes. It must not exceed the time that it takes to confirm a crash.
     ///   - resumeDelay: How long a group that does not serve must have most of the listed addresses before it resumes.
     package init(me: PeerID, duration: Duration, writeDuration: Duration, resumeDelay: TimeSpan = Arbiter.standardResumeDelay) {
-        self.me = me
         self.duration = min(TimeSpan(duration), Self.durationMax)
         self.writeDuration = min(TimeSpan(writeDuration), self.duration)
         ownVoteDuration = min(resumeDelay, Self.olderPeersPatience)
         arbiter = Arbiter(resumeDelay: resumeDelay)
-        members[me] = Voter(renewedAt: .distantFuture)
+        votes = LeaseVoters(me: me, duration: self.duration)
     }
 
     /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
@@ -109,11 +92,10 @@ package struct OwnershipLease: Sendable {
     /// This peer's answer to a member for which ``grantsRenewal(to:)`` holds.
     package func answer(to peer: PeerID, now: MonotonicTime) -> RenewalAnswer {
         if now < validUntil {
-            let isCounted = view?.member(peer)?.status.isPresent == true && !candidates.contains(peer)
+            let isCounted = votes.isPresent(peer) && !votes.isCandidate(peer)
             return isCounted ? .admits : .votes
         }
-        let hasServed = generation > 0
-        return hasServed && !members.contains(peer) ? .abstains : .votes
+        return votes.phase != .starting && !votes.contains(peer) ? .abstains : .votes
     }
 
     /// Whether a member that serves has just accepted this peer as part of its group.
@@ -133,7 +115,7 @@ package struct OwnershipLease: Sendable {
 
     /// How long after a renewal this peer cannot have been replaced, even if it seems to have crashed. A cluster of two uses the full
     /// duration. Stopping sooner would not help there, because either peer can confirm the other's crash by itself.
-    private var crashSafeDuration: TimeSpan { members.count > 2 ? writeDuration : duration }
+    private var crashSafeDuration: TimeSpan { votes.count > 2 ? writeDuration : duration }
 
     /// Whether this peer knows that it is out of contact with the majority.
     package var isCutOff: Bool { status == .lapsed || tickedAt >= readExpiry }
@@ -144,10 +126,10 @@ package struct OwnershipLease: Sendable {
 
     /// Whether this peer has declared a majority dead, and has not finished resuming.
     package var isWaitingAsMinority: Bool {
-        if wasMinority || isResumingAsMinority {
+        if comeback >= .asMinority || isResumingAsMinority {
             return true
         }
-        let bestCase = majorityTime { voter in voter.lostAt == nil ? .distantFuture : .distantPast }
+        let bestCase = votes.majorityTime { voter in voter.isLost ? .distantPast : .distantFuture }
         return bestCase == .distantPast
     }
 
@@ -169,43 +151,35 @@ package struct OwnershipLease: Sendable {
         handledGeneration = change.generation
     }
 
-    package var voters: [PeerID] { members.keys.prefix(Self.votersMax).filter { $0 != me } }
+    package var voters: [PeerID] { votes.others }
 
-    /// The other voters, starting with the one whose latest renewal is the oldest.
-    var votersByRenewalTime: [PeerID] {
-        let renewals = voters.map { (voter: $0, time: members[$0]?.renewedAt ?? .distantPast) }
-        return renewals.sorted { $0.time < $1.time }.map(\.voter)
-    }
+    var votersByRenewalTime: [PeerID] { votes.othersByRenewalTime }
 
-    var hasDisconnectedVoter: Bool { members.values.prefix(Self.votersMax).contains(where: \.wasDisconnected) }
+    var hasDisconnectedVoter: Bool { votes.hasDisconnectedVoter }
 
-    var hasCandidates: Bool { !candidates.isEmpty }
+    var hasCandidates: Bool { votes.hasCandidates }
 
-    /// The members that this peer asks for renewals although they are not voters. One of them may admit it to a group that serves.
-    package var otherAskedMembers: [PeerID] {
-        guard status == .lapsed, let view else { return [] }
-        let others = view.members.lazy.filter { $0.status.isPresent && !members.contains($0.record.id) }
-        return Array(others.map(\.record.id).prefix(Self.votersMax))
-    }
+    /// The members that this peer asks for renewals although they are not voters.
+    package var otherAskedMembers: [PeerID] { votes.askedNonVoters }
 
     /// Whether the arbiter needs frequent lookups.
     package var needsLookups: Bool {
-        hasJoined && (status == .lapsed || !arbiter.absentMembers.isEmpty || !silentMembers(now: tickedAt).isEmpty)
+        hasJoined && (status == .lapsed || !arbiter.absentMembers.isEmpty || !votes.silentMembers(now: tickedAt).isEmpty)
     }
 
     /// Whether the arbiter needs a census now and then, because discovery may list a member that was lost long ago.
-    package var remembersLostMember: Bool { view?.members.contains { $0.cause == .silent } == true }
+    package var remembersLostMember: Bool { votes.view?.members.contains { $0.cause == .silent } == true }
 
     /// The addresses of the instances that this peer misses, in order.
     package var missingAddresses: [PeerAddress] {
-        let missingMembers = silentMembers(now: tickedAt) + arbiter.absentMembers
-        let addresses = missingMembers.compactMap { view?.member($0)?.record.address }
+        let missingMembers = votes.silentMembers(now: tickedAt) + arbiter.absentMembers
+        let addresses = missingMembers.compactMap { votes.view?.member($0)?.record.address }
         return Set(addresses + arbiter.missingAddresses).sorted()
     }
 
     /// Call this before ``join(now:)``, and regularly while ``needsLookups`` or ``remembersLostMember`` holds.
     package mutating func record(_ census: Census?, now: MonotonicTime) {
-        arbiter.record(census, in: view, now: now)
+        arbiter.record(census, in: votes.view, now: now)
     }
 
     /// Call this when the peer has finished searching for its cluster.
@@ -219,9 +193,8 @@ package struct OwnershipLease: Sendable {
     package mutating func update(_ view: MembershipView, now: MonotonicTime) {
         // Update the status first, because the members that may be added or removed depend on whether the lease is still held.
         tick(now: now)
-        arbiter.follow(view, after: hasJoined ? self.view : nil, now: now)
-        answeredAt.removeAll { peer, _ in view.member(peer)?.status.isPresent != true }
-        self.view = view
+        arbiter.follow(view, after: hasJoined ? votes.view : nil, now: now)
+        votes.record(view)
         followView(now: now)
         tick(now: now)
     }
@@ -230,19 +203,12 @@ package struct OwnershipLease: Sendable {
     package mutating func renew(by peer: PeerID, answer: RenewalAnswer = .admits, sentAt: MonotonicTime, now: MonotonicTime) {
         // Ignore a member that this peer still believes to be dead, because this peer's placement omits it. If the renewal counted, this
         // peer would regain its lease when a partition heals. It would then take over all slots without asking the majority.
-        guard view?.member(peer)?.status.isPresent == true else { return }
+        guard votes.isPresent(peer) else { return }
         // Update the status first, so that a lapse is recorded even if this renewal restores the lease.
         tick(now: now)
-        answeredAt.change(peer, default: sentAt) { $0 = max($0, sentAt) }
+        votes.record(answer, from: peer, sentAt: sentAt)
         if answer == .admits {
             admittedAt = max(admittedAt, sentAt)
-        }
-        if answer != .abstains {
-            members.change(peer) { voter in
-                voter.renewedAt = max(voter.renewedAt, sentAt)
-                voter.wasDisconnected = false
-                voter.isServing = answer == .admits
-            }
         }
         tick(now: now)
     }
@@ -250,7 +216,7 @@ package struct OwnershipLease: Sendable {
     /// Records that there is no connection to a voter. This can stop reads early, but never makes the lease lapse. If several voters have
     /// crashed, their replacements can therefore still become voters.
     package mutating func disconnect(from voter: PeerID, now: MonotonicTime) {
-        members.change(voter) { $0.wasDisconnected = true }
+        votes.disconnect(from: voter)
         tick(now: now)
     }
 
@@ -258,14 +224,7 @@ package struct OwnershipLease: Sendable {
     package mutating func discardRenewals(suspendedFor suspension: TimeSpan = .zero, now: MonotonicTime) {
         let suspension = min(max(.zero, suspension), Self.suspensionMax)
         arbiter.shiftBack(by: suspension)
-        answeredAt = SortedMap()
-        members.updateAll { peer, voter in
-            if peer == me {
-                voter.renewedAt = voter.renewedAt - suspension
-            } else {
-                voter.renewedAt = .distantPast
-            }
-        }
+        votes.discardAnswers(suspendedFor: suspension)
         tick(now: now)
     }
 
@@ -273,10 +232,14 @@ package struct OwnershipLease: Sendable {
         guard hasJoined else { return }
         tickedAt = now
 
-        renewOwnVote(now: now)
+        let wasPaused = votes.renewOwnVote(lasting: ownVoteDuration, now: now)
+        if wasPaused {
+            generation += 1
+            resumedGeneration = generation
+        }
         updateExpiry(now: now)
         updateStatus(now: now)
-        guard status == .lapsed || hasCandidates || hasLostMembers else { return }
+        guard status == .lapsed || hasCandidates || votes.lostCount > 0 else { return }
         if status == .lapsed {
             resumeIfSafe(now: now)
         }
@@ -285,77 +248,47 @@ package struct OwnershipLease: Sendable {
         updateStatus(now: now)
     }
 
+    private mutating func followView(now: MonotonicTime) {
+        votes.followView(findsSilentAddress: arbiter.findsSilentAddress, now: now)
+    }
+
     private mutating func updateExpiry(now: MonotonicTime) {
-        expiry = majorityRenewedAt + duration
+        expiry = votes.majorityRenewedAt + duration
         arbiter.update(contact(now: now), now: now)
-        wasMinority = wasMinority || arbiter.hasYielded
+        if arbiter.hasYielded {
+            comeback = max(comeback, .asMinority)
+        }
         readExpiry = expiry
         if hasDisconnectedVoter {
-            readExpiry = majorityTime { voter in voter.renewedAt + (voter.wasDisconnected ? crashSafeDuration : duration) }
+            readExpiry = votes.majorityTime { voter in voter.renewedAt + (voter.wasDisconnected ? crashSafeDuration : duration) }
         }
         readExpiry = min(readExpiry, arbiter.validUntil)
     }
 
     private func contact(now: MonotonicTime) -> Arbiter.Contact {
-        let allRespondedAt = members.keys.prefix(Self.votersMax).lazy.map(lastResponse).min() ?? .distantFuture
+        let allRespondedAt = votes.allRespondedAt
         let isAnySilent = status == .lapsed || now >= allRespondedAt + duration
         return Arbiter.Contact(
-            memberCount: members.values.count { $0.lostAt == nil },
+            memberCount: votes.count - votes.lostCount,
             hasVotes: now < expiry,
             allRespondedAt: allRespondedAt,
-            silentMembers: isAnySilent ? silentMembers(now: now) : [],
+            silentMembers: isAnySilent ? votes.silentMembers(now: now) : [],
             isAdmitted: isAdmitted(now: now)
         )
     }
 
-    private func lastResponse(of peer: PeerID) -> MonotonicTime {
-        guard peer != me else { return .distantFuture }
-        return max(members[peer]?.renewedAt ?? .distantPast, answeredAt[peer] ?? .distantPast)
-    }
-
-    private func silentMembers(now: MonotonicTime) -> [PeerID] {
-        (voters + otherAskedMembers).filter { now >= lastResponse(of: $0) + duration }
-    }
-
     /// Stops counting the unresponsive members, if no other group can be serving.
     private mutating func resumeIfSafe(now: MonotonicTime) {
-        if arbiter.mayResume(now: now) {
+        let isArbitrated = arbiter.mayResume(now: now)
+        let haveAllEnded = votes.lostCount > 0 && !arbiter.findsSilentAddress && votes.haveAllMissingMembersEnded(now: now)
+        guard isArbitrated || haveAllEnded else { return }
+        let hasRemovedMembers = votes.removeAllDepartedMembers()
+        if isArbitrated {
             arbiter.resume()
-            isResumingAlone = true
-        } else if !hasLostMembers || !haveAllMissingMembersEnded(now: now) {
-            return
+            comeback = .alone
+        } else if hasRemovedMembers {
+            comeback = max(comeback, .asMinority)
         }
-        for peer in members.keys where peer != me && !isPlaced(peer) {
-            members[peer] = nil
-            wasMinority = true
-        }
-    }
-
-    private var hasLostMembers: Bool { members.values.contains { $0.lostAt != nil } }
-
-    /// Whether no known member can be serving behind a partition. A single one would be enough for that, because the majority may have
-    /// shrunk its quorum before the others ended.
-    private func haveAllMissingMembersEnded(now: MonotonicTime) -> Bool {
-        guard !arbiter.findsSilentAddress else { return false }
-        let silent = silentMembers(now: now)
-        return members.allSatisfy { peer, member in
-            if member.lostAt != nil {
-                return hasRestarted(peer)
-            }
-            return !isPlaced(peer) || !silent.contains(peer)
-        }
-    }
-
-    private func isPlaced(_ peer: PeerID) -> Bool {
-        view?.member(peer)?.status.isPlaced ?? false
-    }
-
-    /// Whether a new member runs at the address of a dead one. An address that two voters have shared identifies neither of them.
-    private func hasRestarted(_ peer: PeerID) -> Bool {
-        guard let view, view.restarted.contains(peer), let address = view.member(peer)?.record.address else { return false }
-        let others = view.members.filter { $0.record.address == address && $0.record.id != peer }
-        let isShared = others.contains { members.contains($0.record.id) }
-        return !isShared && others.contains { $0.status == .alive }
     }
 
     /// Starts a new generation if the lease has just lapsed, or has just been regained.
@@ -367,107 +300,20 @@ package struct OwnershipLease: Sendable {
         generation += 1
         guard isHeld else {
             status = .lapsed
+            votes.phase = .lapsed
             arbiter.restartWait(now: now)
             return
         }
-        if wasMinority {
+        if comeback >= .asMinority {
             minorityGeneration = generation
         }
-        if isResumingAlone {
+        if comeback == .alone {
             aloneGeneration = generation
         }
         status = .held
-        wasMinority = false
-        isResumingAlone = false
+        votes.phase = .serving
+        comeback = .withMajority
         followView(now: now)
         updateExpiry(now: now)
-    }
-
-    /// Renews this peer's vote for its own lease. That vote normally never expires. The exception is the peer with the lower ID in a
-    /// cluster of two, which holds the lease with its own vote alone. That vote must expire during a long pause, because the other peer
-    /// may have continued alone.
-    private mutating func renewOwnVote(now: MonotonicTime) {
-        if let own = members[me], now >= own.renewedAt + duration {
-            generation += 1
-            resumedGeneration = generation
-        }
-
-        let holdsLeaseAlone = members.count == 2 && members.keys.first == me
-        members[me] = Voter(renewedAt: holdsLeaseAlone ? now + ownVoteDuration : .distantFuture)
-    }
-
-    // MARK: Changing the voters
-
-    /// Adds and removes members according to the latest membership view.
-    private mutating func followView(now: MonotonicTime) {
-        guard let view else { return }
-        // A new voter has had no time to respond, so assume that it acknowledged the same renewal as the majority. If this peer is just
-        // starting, assume that the voter has responded now. That is safe because this peer has no data yet.
-        let isStarting = generation == 0
-        let inherited = isStarting ? now : min(now, majorityRenewedAt)
-        members.updateAll { peer, voter in
-            if view.member(peer)?.cause != .silent {
-                voter.lostAt = nil
-            } else if voter.lostAt == nil {
-                voter.lostAt = now
-            }
-        }
-        removeDepartedMembers(now: now)
-        // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
-        guard status != .lapsed || isStarting else {
-            candidates = SortedMap()
-            return
-        }
-        addNewMembers(of: view, renewedAt: inherited, now: now)
-    }
-
-    private mutating func removeDepartedMembers(now: MonotonicTime) {
-        let departed = members.filter { peer, _ in peer != me && !isPlaced(peer) }
-        guard !departed.isEmpty else { return }
-        let isStarting = generation == 0
-        let isServing = status != .lapsed
-        // A voter that does not serve still counts the lost members, and could form another majority with them.
-        let servingMajorityRenewedAt = majorityTime { $0.isServing ? $0.renewedAt : .distantPast }
-        let removesLost = isStarting || (isServing && now < servingMajorityRenewedAt + duration)
-        let removesEnded = isStarting || isServing || (!hasLostMembers && haveAllMissingMembersEnded(now: now))
-        for (peer, voter) in departed where voter.lostAt == nil ? removesEnded : removesLost {
-            members[peer] = nil
-        }
-    }
-
-    /// A member becomes a voter once the majority has answered since it appeared. It may otherwise have joined a side that is cut off.
-    private mutating func addNewMembers(of view: MembershipView, renewedAt inherited: MonotonicTime, now: MonotonicTime) {
-        let confirmedAt = generation == 0 ? now : majorityRenewedAt
-        let previous = candidates
-        candidates = SortedMap()
-        for member in view.potentialOwners where !members.contains(member.id) {
-            let appearedAt = previous[member.id] ?? now
-            let replacesVoter = voters.contains { view.member($0)?.record.address == member.address }
-            if appearedAt <= confirmedAt || replacesVoter {
-                members[member.id] = Voter(renewedAt: inherited)
-            } else {
-                candidates[member.id] = appearedAt
-            }
-        }
-    }
-
-    /// The time of the latest renewal that a majority has acknowledged.
-    private var majorityRenewedAt: MonotonicTime { majorityTime(\.renewedAt) }
-
-    /// Returns the latest time that a majority of the voters reach. Exactly half is enough if it includes the voter with the lowest ID.
-    private func majorityTime(_ time: (Voter) -> MonotonicTime) -> MonotonicTime {
-        let votes = members.values.prefix(Self.votersMax).enumerated().map { position, voter in
-            (time: time(voter), weight: position == 0 ? Self.tieBreakingVoteWeight : Self.voteWeight)
-        }
-        let totalWeight = votes.reduce(0) { sum, vote in sum + vote.weight }
-
-        var weight = 0
-        for vote in votes.sorted(by: { $0.time > $1.time }) {
-            weight += vote.weight
-            if weight > totalWeight / 2 {
-                return vote.time
-            }
-        }
-        return .distantPast
     }
 }

@@ -90,6 +90,42 @@ import Testing
         }
     }
 
+    @Test func survivorResumesWithinAMinuteIfDiscoveryDropsTheWinnerAtOnce() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 2)
+            try platform.cutOff([peers[0]])
+            try platform.unlist(peers[0])
+            try await platform.wait(for: .seconds(10))
+            try await platform.wait(atMost: Self.recoveryTimeMax - .seconds(15)) { peers[1].readiness.isReady }
+        }
+    }
+
+    /// The survivor is not listed, because it is not ready. The replacement therefore finds nobody, and founds a cluster.
+    @Test func unlistedSurvivorKeepsItsSessionsWhenAReplacementStarts() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 2)
+            let (lost, survivor) = (peers[0], peers[1])
+            let keys = 0..<8
+            for key in keys {
+                try await sessions(lost).set(key, "Ada")
+            }
+            try platform.cutOff([lost])
+            await lost.stop()
+            try await platform.wait(for: .seconds(10))
+            platform.listOnlyReadyInstances()
+            try await platform.wait(for: .seconds(60))
+            let replacement = try await platform.start(count: 1) { _ in platform.listOnlyReadyInstances() }[0]
+            try await platform.wait(atMost: Self.recoveryTimeMax) {
+                platform.listOnlyReadyInstances()
+                return survivor.readiness.isReady && replacement.readiness.isReady
+            }
+            for key in keys {
+                try await sessions(survivor).expect(key, "Ada")
+                try await sessions(replacement).expect(key, "Ada")
+            }
+        }
+    }
+
     @Test func logoutOfAGroupThatHasYieldedHoldsOnceItReturns() async throws {
         try await SplitPlatform.run { platform in
             let peers = try await platform.startCluster(of: 2)
@@ -206,6 +242,112 @@ import Testing
             try await platform.wait(for: Self.longTime)
             try await sessions(established).expect(1, "Ada")
             try await expectOutage(of: newcomers[0], naming: established)
+        }
+    }
+
+    @Test func newcomerThatIsCutOffWhileCopyingDoesNotWinTheTie() async throws {
+        var hadLowerID = false
+        // The IDs are random.
+        while !hadLowerID {
+            try await SplitPlatform.run { platform in
+                let established = try await platform.startCluster(of: 1)[0]
+                try await sessions(established).set(1, "Ada")
+                try await platform.wait(for: .seconds(5))
+                let newcomer = try await platform.start(count: 1)[0]
+                hadLowerID = newcomer.cluster.me < established.cluster.me
+                try await platform.wait(atMost: .seconds(10)) { newcomer.cluster.lifecycle.hasJoined }
+                try platform.cutOff([newcomer])
+                try await platform.wait(for: .seconds(30))
+                try await expectOutage(of: newcomer, naming: established)
+
+                try platform.heal()
+                try await platform.wait(atMost: .seconds(20)) { platform.isOneReadyCluster }
+                try await sessions(newcomer).expect(1, "Ada")
+            }
+        }
+    }
+
+    /// The first two peers have dropped the third, so the first wins their tie. The third still counts all three.
+    @Test func memberThatChangesSidesDoesNotMakeASecondMajority() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 3)
+            try platform.cutOff([peers[2]])
+            try await platform.wait(atMost: .seconds(20)) { peers.prefix(2).allSatisfy { $0.engine.replicator.lease.voters.count == 1 } }
+            try platform.move(peers[1], beside: peers[2])
+            try await platform.wait(for: Self.longTime)
+        }
+    }
+
+    /// If the first peer stopped counting the third, it would win a tie against the second. The second wins its tie against the third.
+    @Test func memberThatLeavesOnTheOtherSideDoesNotMakeASecondMajority() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 3)
+            try platform.cutOff([peers[0]])
+            try await platform.wait(atMost: .seconds(20)) { peers.suffix(2).allSatisfy { $0.engine.replicator.lease.voters.count == 1 } }
+            try platform.move(peers[2], beside: peers[0])
+            try await platform.wait(atMost: .seconds(20)) { peers[0].cluster.directory.connection(to: peers[2].cluster.me) != nil }
+            async let _ = peers[2].stop()
+            try await platform.wait(for: Self.longTime)
+        }
+    }
+
+    /// The second peer has yielded, and still counts the third. The first must therefore not drop the third.
+    @Test func memberThatHasYieldedDoesNotVoteInTwoMajorities() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 4)
+            platform.setLookups(of: peers[1], to: .failing)
+            try platform.cutOff([peers[3]])
+            try platform.unlist(peers[3])
+            try await platform.wait(for: .seconds(50))
+            #expect(platform.serving.count == 2)
+            try platform.cutOff([peers[2]])
+            try await platform.wait(for: .seconds(15))
+            try platform.move(peers[1], beside: peers[2])
+            try await platform.wait(for: Self.longTime)
+        }
+    }
+
+    @Test func groupThatDoesNotServeSharesNoLoadThatBeganBeforeTheRead() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 2)
+            let database = Lock((row: "old", queryCount: 0))
+            let rows = peers[1].cache("slow", key: Int.self, value: String.self) { _ in
+                let row = database.withLock { database in
+                    database.queryCount += 1
+                    return database.row
+                }
+                try await ClusterClock.sleep(for: .milliseconds(500))
+                return row
+            }
+            try platform.cutOff([peers[1]])
+            try await platform.wait(for: .seconds(20))
+
+            async let early = rows.get(1)
+            try await platform.wait(atMost: .seconds(1)) { database.withLock { $0.queryCount == 1 } }
+            database.withLock { $0.row = "new" }
+            async let second = rows.get(1)
+            async let third = rows.get(1)
+            #expect(try await [early, second, third] == ["old", "new", "new"])
+            #expect(database.withLock { $0.queryCount } == 2)
+        }
+    }
+
+    @Test func groupThatDoesNotServeReportsLoaderErrorsAndCancelsLoads() async throws {
+        struct DatabaseFailure: Error {}
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 2)
+            let rows = peers[1].cache("failing", key: Int.self, value: String.self) { key in
+                try await ClusterClock.sleep(for: .seconds(key))
+                throw DatabaseFailure()
+            }
+            try platform.cutOff([peers[1]])
+            try await platform.wait(for: .seconds(20))
+            await #expect(throws: DatabaseFailure.self) { try await rows.get(0) }
+
+            let read = Task { try await rows.get(3) }
+            try await platform.wait(for: .seconds(1))
+            read.cancel()
+            await #expect(throws: CancellationError.self) { try await read.value }
         }
     }
 

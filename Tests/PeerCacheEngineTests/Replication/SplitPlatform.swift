@@ -150,8 +150,16 @@ final class SplitPlatform: Sendable {
 
     /// Moves the peers to a side of their own.
     func cutOff(_ peers: [CachePeer]) throws {
+        try move(peers, to: 1 + (instances.map(\.side).max() ?? 0))
+    }
+
+    func move(_ peer: CachePeer, beside other: CachePeer) throws {
+        let instance = try #require(instances.first { $0.peer === other })
+        try move([peer], to: instance.side)
+    }
+
+    private func move(_ peers: [CachePeer], to side: Int) throws {
         state.withLock { state in
-            let side = 1 + (state.instances.map(\.side).max() ?? 0)
             for index in state.instances.indices where peers.contains(where: { $0 === state.instances[index].peer }) {
                 state.instances[index].side = side
             }
@@ -180,6 +188,16 @@ final class SplitPlatform: Sendable {
     func unlist(_ peer: CachePeer) throws {
         let address = try #require(peer.address)
         state.withLock { state in state.list(state.listed.filter { $0 != address }) }
+    }
+
+    /// Imitates a Kubernetes Service without `publishNotReadyAddresses`, whose readiness probe is `/readyz`.
+    func listOnlyReadyInstances() {
+        let addresses = instances.filter(\.peer.readiness.isReady).map { Self.address(at: $0.port) }
+        state.withLock { state in
+            if state.listed != addresses {
+                state.list(addresses)
+            }
+        }
     }
 
     func setLookups(of peer: CachePeer, to lookups: Lookups) {

@@ -297,14 +297,20 @@ import PeerCacheTestTraits
         #expect(try #require(cluster.machines[0].states[slot].copy?.term) > oldTerm)
     }
 
-    /// A peer of 0.7.0 takes a new origin when it continues alone.
-    @Test func peerThatContinuedAloneSucceedsPausedOwner() throws {
+    /// Only a peer of 0.7.0 takes a new origin when it continues alone.
+    @Test(arguments: [false, true]) func peerThatContinuedAloneSucceedsPausedOwner(takesNewOrigin: Bool) throws {
         var cluster = try settled(2, copies: [2])
         let pausedSlot = try #require(cluster.slots(ownedBy: 0).first)
         let otherSlot = try #require(cluster.slots(ownedBy: 1).first)
         cluster.unresponsive = [0]
+        cluster.handle(.leaseStatus(.lapsed), at: 1)
+        cluster.run(seconds: 2)
         try cluster.setPlacement([1])
-        cluster.machines[1].origin = cluster.machines[1].now.reading
+        if takesNewOrigin {
+            cluster.machines[1].origin = cluster.machines[1].now.reading
+        } else {
+            cluster.handle(.continuedAlone, at: 1)
+        }
         cluster.handle(.leaseStatus(.held), at: 1)
         cluster.run()
         cluster.unresponsive = []
@@ -317,11 +323,12 @@ import PeerCacheTestTraits
             "data from the paused peer must not overwrite a later write"
         )
         for slot in [pausedSlot, otherSlot] {
-            let wasReplaced = cluster.pages.contains { batch in
-                guard case .replace = batch.modes[slot] else { return false }
-                return batch.to == 0
+            let modes = cluster.pages.filter { $0.to == 0 }.compactMap { $0.modes[slot] }
+            let wasReplaced = modes.contains { mode in
+                guard case .replace = mode else { return false }
+                return true
             }
-            #expect(wasReplaced)
+            #expect(wasReplaced, "\(modes)")
         }
     }
 
