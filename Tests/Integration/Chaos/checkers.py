@@ -30,6 +30,10 @@ WORKLOAD = (
 NEAR_CACHED = ("login", "row", "price")
 # The default `nearFor`, in seconds.
 NEAR_FOR = 1
+# The keys whose values have no other source, so that only the group that serves can answer for them.
+CACHE_ONLY = ("session", "login", "counter", "claim")
+# An ownership lease outlasts a split by at most this many seconds.
+LEASE = 6
 # A fault affects one member in five, so most calls succeed. The limit is much lower to allow for timeouts on a busy machine.
 MIN_SUCCESS_RATE = 0.25
 # A busy machine can make a member slow at any time, so a few invalidations may be queued without an injected fault.
@@ -97,6 +101,17 @@ def check_counters(history: History) -> Iterator[Violation]:
             limit = sum(attempt.start < call.end for attempt in attempts)
             if count > limit:
                 yield Violation("increment doubled", [f"at most {limit} increments can have been applied", call])
+
+
+def check_one_group(history: History) -> Iterator[Violation]:
+    """Only one side of a split reads or changes cache-only values. Another side would accept ended sessions, and lose its writes."""
+    answered = [call for call in history.calls if call.outcome == Outcome.OK and call.key.startswith(CACHE_ONLY)]
+    for split in history.splits:
+        calls = [call for call in answered if split.start + LEASE < call.start and call.end < split.end]
+        by_side = [[call for call in calls if call.member in side] for side in split.sides]
+        examples = [side[0] for side in by_side if side]
+        if len(examples) > 1:
+            yield Violation("two groups serve", [*examples])
 
 
 def must_see(read: Call, change: Call, history: History) -> bool:
@@ -210,5 +225,15 @@ def check_progress(history: History) -> Iterator[Violation]:
 
 
 def check(history: History) -> list[Violation]:
-    checkers = (check_sessions, check_counters, check_rows, check_pages, check_near_cache, check_convergence, check_processes, check_progress)
+    checkers = (
+        check_sessions,
+        check_counters,
+        check_one_group,
+        check_rows,
+        check_pages,
+        check_near_cache,
+        check_convergence,
+        check_processes,
+        check_progress,
+    )
     return [violation for checker in checkers for violation in checker(history)]

@@ -35,9 +35,13 @@ class Cluster:
         self._directory = directory
         self._started: list[Member] = []
 
+    def free_host(self) -> int:
+        """Returns the host on which the next member starts."""
+        return min(set(HOSTS) - {member.host for member in self._started if not member.has_exited})
+
     async def start_member(self) -> Member:
         name = f"m{len(self._started)}"
-        host = min(set(HOSTS) - {member.host for member in self._started if not member.has_exited})
+        host = self.free_host()
         seeds = self.network.seeds([member.address for member in self.members])
         arguments = [self.network.bind_address(host), ",".join(seeds), name, "0"]
         log = self._directory / f"{name}.log"

@@ -4,7 +4,11 @@ import asyncio
 from random import Random
 
 from cluster import Cluster
+from history import Split
 from network import Direction
+
+# A split of this many seconds outlasts every timer of the library.
+LONG_SPLIT = 60
 
 
 async def kill(cluster: Cluster, random: Random) -> str:
@@ -41,10 +45,34 @@ async def pause(cluster: Cluster, random: Random) -> str:
 
 async def partition(cluster: Cluster, random: Random) -> str:
     victim, seconds = cluster.choose_victim(random), random.choice([3, 12, 15])
+    others = [member.name for member in cluster.members if member is not victim]
     cluster.network.isolate(victim.host)
-    await asyncio.sleep(seconds)
-    cluster.network.heal()
+    await hold_split(cluster, [[victim.name], others], seconds)
     return f"isolated {victim.name} for {seconds} s"
+
+
+async def even_split(cluster: Cluster, random: Random) -> str:
+    """Splits four members into pairs, and starts a fifth that reaches neither pair."""
+    leaver = random.choice(cluster.members)
+    await cluster.stop_member(leaver)
+    await cluster.settle()
+    members = random.sample(cluster.members, len(cluster.members))
+    pairs = [members[:2], members[2:]]
+    cluster.history.faults[-1].victims += [member.name for member in members]
+    cluster.network.split([[member.host for member in pair] for pair in pairs] + [[cluster.free_host()]])
+    newcomer = await cluster.start_member()
+    cluster.history.faults[-1].victims.append(newcomer.name)
+    sides = [[member.name for member in pair] for pair in pairs] + [[newcomer.name]]
+    await hold_split(cluster, sides, LONG_SPLIT)
+    return f"stopped {leaver.name}, then split {sides} for {LONG_SPLIT} s"
+
+
+async def hold_split(cluster: Cluster, sides: list[list[str]], seconds: float) -> None:
+    split = Split(sides, start=cluster.history.now())
+    cluster.history.splits.append(split)
+    await asyncio.sleep(seconds)
+    split.end = cluster.history.now()
+    cluster.network.heal()
 
 
 async def one_way(cluster: Cluster, random: Random) -> str:
@@ -64,8 +92,10 @@ async def firewall(cluster: Cluster, random: Random) -> str:
     return f"rejected the connections of {victim.name} for {seconds} s"
 
 
-FAULTS = {fault.__name__: fault for fault in (kill, replace, join, pause, partition, one_way, firewall)}
+FAULTS = {fault.__name__: fault for fault in (kill, replace, join, pause, partition, even_split, one_way, firewall)}
+# These faults take so long that they run only on request.
+LONG_FAULTS = {"even_split"}
 # These faults need network namespaces.
-NETWORK_FAULTS = {"partition", "one_way", "firewall"}
+NETWORK_FAULTS = {"partition", "even_split", "one_way", "firewall"}
 # Owners keep answering during these faults, so reads must not be stale.
 GRACEFUL = {"replace", "join"}

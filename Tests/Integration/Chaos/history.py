@@ -52,6 +52,15 @@ class Call:
 
 
 @dataclass
+class Split:
+    """A period in which groups of members cannot reach each other."""
+
+    sides: list[list[str]]
+    start: float
+    end: float = math.inf
+
+
+@dataclass
 class Fault:
     kind: str
     # Whether the fault makes an owner unresponsive, so that replicas may answer reads in its place.
@@ -91,6 +100,7 @@ class Event:
 class History:
     calls: list[Call] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
+    splits: list[Split] = field(default_factory=list)
     exits: list[Exit] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
     # Everything that the driver gave up waiting for.

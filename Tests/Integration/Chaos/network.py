@@ -1,6 +1,7 @@
 """Where members run: on the loopback interface, or in network namespaces that can be partitioned."""
 
 import enum
+import itertools
 import os
 import shutil
 import subprocess
@@ -87,10 +88,18 @@ class Namespaces:
 
     def isolate(self, host: int, directions: Iterable[Direction] = Direction) -> None:
         """Makes the bridge silently drop the host's packets in the given directions."""
+        self._drop(f"{direction.value} host{host}" for direction in directions)
+
+    def split(self, sides: list[list[int]]) -> None:
+        """Makes the bridge silently drop all packets between hosts on different sides."""
+        pairs = (pair for first, second in itertools.permutations(sides, 2) for pair in itertools.product(first, second))
+        self._drop(f"iifname host{sender} oifname host{receiver}" for sender, receiver in pairs)
+
+    def _drop(self, conditions: Iterable[str]) -> None:
         script = [
             "add table bridge partition",
             "add chain bridge partition packets { type filter hook forward priority 0; }",
-            *(f"add rule bridge partition packets {direction.value} host{host} drop" for direction in directions),
+            *(f"add rule bridge partition packets {condition} drop" for condition in conditions),
         ]
         self._nft(self._switch, "\n".join(script) + "\n")
 

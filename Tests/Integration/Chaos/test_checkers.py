@@ -5,7 +5,7 @@ import unittest
 from collections.abc import Callable, Iterator
 
 import checkers
-from history import Call, Exit, Fault, History, Outcome
+from history import Call, Exit, Fault, History, Outcome, Split
 
 
 def call(start: float, command: str, value: int | None = None, outcome: Outcome = Outcome.OK, audit: int | None = None) -> Call:
@@ -34,6 +34,26 @@ class CheckerTestCase(unittest.TestCase):
         history = History(list(calls), **fields)
         self.assertEqual([violation.kind for violation in type(self).checker(history)], kinds)
         self.assertLessEqual(set(kinds), {violation.kind for violation in checkers.check(history)})
+
+
+class OneGroupTests(CheckerTestCase):
+    checker = checkers.check_one_group
+
+    def expect_in_split(self, kinds: list[str], *calls: Call) -> None:
+        self.expect(kinds, *calls, splits=[Split([["m0", "m2"], ["m1"]], start=10, end=40)])
+
+    def test_accepts_one_serving_side(self) -> None:
+        rejected = Call("m1", "get", "session", None, 20, 21, Outcome.REJECTED)
+        self.expect_in_split([], call(20, "get session"), near_hit(20, "session", 1, member="m2"), rejected)
+
+    def test_accepts_rows_on_both_sides(self) -> None:
+        self.expect_in_split([], call(20, "get session"), near_hit(20, "row", 1))
+
+    def test_accepts_both_sides_until_the_lease_ends_and_after_the_split(self) -> None:
+        self.expect_in_split([], call(20, "get session"), near_hit(12, "session", 1), near_hit(41, "session", 1))
+
+    def test_finds_two_serving_sides(self) -> None:
+        self.expect_in_split(["two groups serve"], call(20, "remove session"), near_hit(30, "session", 1))
 
 
 class SessionTests(CheckerTestCase):
