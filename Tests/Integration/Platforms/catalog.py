@@ -6,7 +6,7 @@ from enum import Enum
 from functools import partial
 
 from report import Report
-from scenarios import application, defaults, docker, nodes
+from scenarios import application, defaults, docker, failures, nodes
 from scenarios.application import DEPLOYMENT, STATEFUL_SET
 from target import Target
 
@@ -45,6 +45,8 @@ SCENARIOS = {
     "statefulset-without-ipv6": Scenario(Needs.LOCAL_KUBERNETES, application.without_ipv6),
     "deployment": Scenario(Needs.KUBERNETES, partial(application.rollout, file=DEPLOYMENT)),
     "deployment-scaling": Scenario(Needs.KUBERNETES, partial(application.scaling, file=DEPLOYMENT)),
+    "deployment-crash-loop": Scenario(Needs.KUBERNETES, failures.crash_loop),
+    "deployment-lost-node": Scenario(Needs.LOCAL_KUBERNETES, failures.lost_node),
     **{f"plain-{size}": Scenario(Needs.LOCAL_KUBERNETES, partial(defaults.with_uncached_dns, replicas=size)) for size in PLAIN_SIZES},
     **{f"plain-cached-{size}": Scenario(Needs.KUBERNETES, partial(defaults.with_cached_dns, replicas=size)) for size in PLAIN_SIZES},
     **{f"plain-statefulset-{size}": Scenario(Needs.KUBERNETES, partial(defaults.stateful_set, replicas=size)) for size in [2, 3]},

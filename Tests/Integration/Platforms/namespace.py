@@ -57,13 +57,17 @@ class Namespace:
     def apply(self, *resources: Resource) -> None:
         self.kubectl.run("apply", "--filename=-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": resources}))
 
-    def deploy(self) -> Client:
-        """Starts the workload, waits for its cluster, and stores the first values."""
+    def apply_support(self) -> None:
+        """Creates everything that the workload and its client need."""
         (secret,) = read_resources(self._target, "secret.yaml")
         secret["stringData"] = {name: self._secrets[name] for name in secret["stringData"]}
         # Kubernetes refuses pods until it has created this account.
         wait_for("the service account", lambda: bool(self.kubectl.run("get", "serviceaccount", "default", "--ignore-not-found")))
         self.apply(secret, *read_resources(self._target, "network-policy.yaml"), CLIENT_POLICY, *self._client_resources())
+
+    def deploy(self) -> Client:
+        """Starts the workload, waits for its cluster, and stores the first values."""
+        self.apply_support()
         self.apply(*self.manifest.resources)
         seconds = self.wait_for_pods()
         self.client = self._start_client()
