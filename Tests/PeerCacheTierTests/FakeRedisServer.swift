@@ -4,9 +4,26 @@ import PeerCacheCore
 
 /// A loopback server that answers the commands of the Redis tier. It runs on event loops only, and ignores stamps and lifetimes.
 final class FakeRedisServer: Sendable {
+    /// The replication state that `INFO` reports. Its changes follow those of Redis 7.0.
+    struct Replication {
+        var id = 1
+        /// The ID from before the last promotion. It is zero once the replication backlog has been freed.
+        var previousID = 0
+        var replicaOfCalls = 0
+        var reportsStatistics = true
+
+        var info: String {
+            let ids = "master_replid:\(id)\r\nmaster_replid2:\(previousID)\r\n"
+            guard reportsStatistics else { return ids }
+            return ids + "cmdstat_info:calls=1,usec=9\r\ncmdstat_replicaof:calls=\(replicaOfCalls),usec=0\r\n"
+        }
+    }
+
     private let values = Lock<[ByteBuffer: ByteBuffer]>([:])
     private let clients = Lock<[any Channel]>([])
+    private let readOnlyClients = Lock<[any Channel]>([])
     let runID = Lock("fake")
+    let replication = Lock(Replication())
 
     /// Listens until `body` returns. `body` receives the server's URL.
     func run(_ body: (String) async throws -> Void) async throws {
@@ -31,6 +48,35 @@ final class FakeRedisServer: Sendable {
         }
     }
 
+    /// Changes the replication ID, as a backup, a first replica and the expiry of the replication backlog do.
+    func backUp() {
+        replication.withLock { replication in
+            replication.id += 1
+            replication.previousID = 0
+        }
+    }
+
+    /// Makes the server a replica, and then a primary again.
+    func demoteAndPromote() {
+        replication.withLock { replication in
+            replication.previousID = replication.id
+            replication.id += 1
+            replication.replicaOfCalls += 2
+        }
+    }
+
+    /// Leaves the open connections at a read-only replica, and leads new ones to another server with the same data.
+    func failOver() {
+        runID.withLock { $0 = "promoted" }
+        let channels = clients.withLock { $0 }
+        readOnlyClients.withLock { $0 = channels }
+    }
+
+    subscript(key: [UInt8]) -> [UInt8]? {
+        get { values.withLock { $0[ByteBuffer(bytes: key)] }.map { Array($0.readableBytesView) } }
+        set { values.withLock { $0[ByteBuffer(bytes: key)] = newValue.map { ByteBuffer(bytes: $0) } } }
+    }
+
     /// The number of connections that were accepted since ``closeConnections()``.
     var connectionCount: Int { clients.withLock { $0.count } }
 
@@ -40,17 +86,22 @@ final class FakeRedisServer: Sendable {
         }
     }
 
-    private func reply(to command: [ByteBuffer]) -> ByteBuffer {
+    private func reply(to command: [ByteBuffer], from client: any Channel) -> ByteBuffer {
         switch String(buffer: command[0]) {
         case "INFO":
             let id = runID.withLock { $0 }
-            return bulkString(ByteBuffer(string: "run_id:\(id)\r\nrole:master\r\n"))
+            let replicationInfo = replication.withLock { $0.info }
+            return bulkString(ByteBuffer(string: "run_id:\(id)\r\nrole:master\r\n\(replicationInfo)"))
         case "SCRIPT":
             return bulkString(ByteBuffer(string: "digest"))
         case "GETRANGE":
             let value = values.withLock { $0[command[1]] }
             return bulkString(value ?? ByteBuffer())
         case "EVALSHA":
+            let isReadOnly = readOnlyClients.withLock { clients in clients.contains { $0 === client } }
+            if isReadOnly {
+                return ByteBuffer(string: "-READONLY You can't write against a read only replica.\r\n")
+            }
             values.withLock { $0[command[3]] = command[4] }
             return ByteBuffer(string: ":1\r\n")
         default:
@@ -80,7 +131,7 @@ final class FakeRedisServer: Sendable {
                 command.append(argument)
             }
             buffer = input
-            context.channel.writeAndFlush(server.reply(to: command), promise: nil)
+            context.channel.writeAndFlush(server.reply(to: command, from: context.channel), promise: nil)
             return .continue
         }
 
