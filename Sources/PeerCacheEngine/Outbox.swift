@@ -122,7 +122,11 @@ package struct Outbox: Sendable {
 
     /// Returns whether a change to the key, or a clear of its cache, is pending.
     package func covers(_ key: OwnedKey) -> Bool {
-        clears[key.cache] != nil || changes[key] != nil
+        hasPendingClear(of: key.cache) || changes[key] != nil
+    }
+
+    package func hasPendingClear(of cache: CacheIndex) -> Bool {
+        clears[cache] != nil
     }
 
     /// The number of bytes that a queued key counts against the memory limit.

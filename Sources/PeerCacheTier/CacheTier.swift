@@ -48,7 +48,7 @@ package final class CacheTier: BackingStore {
 
     private func whenWritten(_ key: OwnedKey, waitingUntil deadline: MonotonicTime, _ next: @escaping @Sendable (Bool) -> Void) {
         let knownResult = tier.state.withLock { state -> Bool? in
-            let isOutOfTime = state.link.isSlow && ClusterClock.monotonicNow >= deadline
+            let isOutOfTime = state.link.isDelayed && ClusterClock.monotonicNow >= deadline
             guard !state.link.isUnavailable, !isOutOfTime else { return !state.outbox.covers(key) }
             let releaseCount = state.outbox.releaseCount
             let isWaiting = state.outbox.wait(for: key) { [self] in
@@ -80,7 +80,7 @@ package final class CacheTier: BackingStore {
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
         let mustWait = tier.state.withLock { state in
             state.outbox.clear(cache, upTo: stamp)
-            guard !state.link.isUnavailable, !state.link.isSlow else { return false }
+            guard !state.link.isUnavailable, !state.link.isDelayed else { return false }
             return state.outbox.wait(for: cache, next)
         }
         if mustWait {
@@ -96,15 +96,34 @@ package final class CacheTier: BackingStore {
         await tier.waitUntilStarted()
         for batch in removals.slices(of: Outbox.batchMax) {
             let entries = batch.map { Tier.tombstone(for: keyFormat.entry($0.key.bytes), changedAt: $0.stamp) }
-            guard await tier.write(entries, waitingUntil: deadline) else { return false }
+            let isWritten = await retryingAfterSwitch { await tier.write(entries, waitingUntil: deadline) }
+            guard isWritten else { return false }
         }
         return true
     }
 
     package func confirmClear(upTo stamp: Stamp) async -> Bool {
-        guard let datasetID = tier.state.withLock({ $0.watermarks[index]?.datasetID }) else { return false }
-        let record = TierRecord(stamp, .watermark(datasetID: datasetID))
-        return await tier.write([(key: keyFormat.watermarkKey, value: record.bytes, lifetime: nil)], waitingUntil: callerDeadline)
+        let deadline = callerDeadline
+        return await retryingAfterSwitch {
+            guard let watermark = tier.state.withLock({ $0.watermarks[index] }) else { return false }
+            return await tier.write([watermark.write(to: keyFormat.watermarkKey, upTo: stamp)], waitingUntil: deadline)
+        }
+    }
+
+    /// Runs a write that bypasses the outbox. If it fails because the server has changed, it is repeated on the new server.
+    private func retryingAfterSwitch(_ write: () async -> Bool) async -> Bool {
+        let deadline = tier.latestCallerDeadline
+        if await write() {
+            return true
+        }
+        await tier.linkChanges.wait(until: deadline) {
+            tier.state.withLock { state in
+                let awaitsWatermark = state.link.isUp && !state.link.isSlow && state.watermarks[index] == nil
+                return !state.link.isSwitching && !awaitsWatermark
+            }
+        }
+        guard tier.isUp else { return false }
+        return await write()
     }
 
     package func retire() {

@@ -11,7 +11,7 @@ package final class RedisTierStore: TierBackend, Redacted {
     private struct Connections {
         var reads: RedisConnection
         var writes: RedisConnection
-        let datasetID: String
+        let dataset: TierDataset
         /// The hash by which the server identifies the loaded script.
         let scriptDigest: [UInt8]
 
@@ -36,7 +36,12 @@ package final class RedisTierStore: TierBackend, Redacted {
     /// An error that explains why the server cannot be used. The next attempt to connect may still succeed.
     package struct ServerError: Error, CustomStringConvertible {
         package let description: String
+        /// Whether the server has changed since the peer connected, as in a failover. A new connection is then likely to work.
+        package var isServerChange = false
     }
+
+    /// The error codes of a server that has become a replica or has forgotten the write script.
+    private static let serverChangeCodes = ["READONLY", "MASTERDOWN", "MOVED", "NOSCRIPT"]
 
     /// A connection accepts replies of at least this size, even if values are smaller, because `INFO` needs the room.
     private static let replyLimitMin = 1 << 20
@@ -66,23 +71,23 @@ package final class RedisTierStore: TierBackend, Redacted {
 
     // MARK: TierBackend
 
-    package func connect() async throws -> String {
+    package func connect() async throws -> TierDataset {
         replace(with: nil)
         let reads = try await open()
         do {
             let writes = try await open()
-            guard reads.datasetID == writes.datasetID else {
+            guard writes.dataset.possibleLoss(since: reads.dataset) == nil else {
                 writes.connection.close()
                 throw ServerError(description: "two connections reached different servers: \(RedisAddress.singleServerAdvice)")
             }
             let opened = Connections(
                 reads: reads.connection,
                 writes: writes.connection,
-                datasetID: writes.datasetID,
+                dataset: writes.dataset,
                 scriptDigest: writes.scriptDigest
             )
             replace(with: opened)
-            return writes.datasetID
+            return writes.dataset
         } catch {
             reads.connection.close()
             throw error
@@ -187,9 +192,9 @@ package final class RedisTierStore: TierBackend, Redacted {
 
         failed.close()
         let opened = try await open()
-        guard opened.datasetID == current.datasetID else {
+        if let cause = opened.dataset.possibleLoss(since: current.dataset) {
             opened.connection.close()
-            throw ServerError(description: "the server has restarted or was replaced")
+            throw ServerError(description: cause, isServerChange: true)
         }
         let isAdopted = connections.withLock { connections in
             // The store may have been closed or connected again in the meantime.
@@ -206,7 +211,7 @@ package final class RedisTierStore: TierBackend, Redacted {
 
     private struct Opened: Sendable {
         let connection: RedisConnection
-        let datasetID: String
+        let dataset: TierDataset
         let scriptDigest: [UInt8]
     }
 
@@ -236,6 +241,9 @@ package final class RedisTierStore: TierBackend, Redacted {
         commands.append("INFO", "server")
         commands.append("INFO", "replication")
         let infoEnd = commands.count
+        commands.append("INFO", "stats")
+        commands.append("INFO", "commandstats")
+        let statisticsEnd = commands.count
         commands.append("SELECT", "\(address.database)")
         // Check that the server accepts writes. Deleting an unused key is a harmless way to test this.
         commands.append("DEL", "peercache:1:")
@@ -243,12 +251,16 @@ package final class RedisTierStore: TierBackend, Redacted {
 
         let replies = try await sendFirst(commands, on: connection)
         try Self.throwFirstError(in: replies.prefix(authEnd))
-        let datasetID = try await Self.readDatasetID(from: replies.prefix(infoEnd).dropFirst(authEnd), connection)
-        try Self.throwFirstError(in: replies.dropFirst(infoEnd))
+        let dataset = try await Self.readDataset(
+            from: replies.prefix(infoEnd).dropFirst(authEnd),
+            statistics: replies.prefix(statisticsEnd).dropFirst(infoEnd),
+            connection
+        )
+        try Self.throwFirstError(in: replies.dropFirst(statisticsEnd))
         guard case .bytes(let scriptDigest)? = replies.last else {
             throw Self.serverError(.null)
         }
-        return Opened(connection: connection, datasetID: datasetID, scriptDigest: scriptDigest)
+        return Opened(connection: connection, dataset: dataset, scriptDigest: scriptDigest)
     }
 
     /// Sends a connection's first commands. If the server expects different TLS settings, it closes the connection at this point.
@@ -287,7 +299,10 @@ package final class RedisTierStore: TierBackend, Redacted {
             }
         // Redis quotes the arguments of an unknown command, which may be a password or a value.
         let messageEnd = text.firstRange(of: ", with args")?.lowerBound ?? text.endIndex
-        return ServerError(description: text[..<messageEnd] + advice)
+        let message = text[..<messageEnd]
+        // Before Redis 7, an error from a script has its code in the middle.
+        let isServerChange = serverChangeCodes.contains { message.contains($0) }
+        return ServerError(description: message + advice, isServerChange: isServerChange)
     }
 
     private func warnOfFullServer() {

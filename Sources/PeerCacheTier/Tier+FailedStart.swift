@@ -24,7 +24,7 @@ extension Tier {
         case .failed(let failedAt):
             guard let stamp = clusterStart(noLaterThan: failedAt) else { return nil }
             state.withLock { $0.startOutcome = .distrustsEntries(through: stamp) }
-            cluster.logger.notice("Tier was unavailable at startup; ignoring its reloadable values from before this cluster started")
+            cluster.logger.warning("Tier was unavailable at startup; ignoring its reloadable values from before this cluster started")
             return stamp
         }
     }

@@ -11,9 +11,9 @@ extension Tier {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
         let ownedKey = OwnedKey(key, of: cache)
-        let expected = state.withLock { state -> (datasetID: String, watermark: TierWatermark?)? in
-            guard state.link.isUp, !state.outbox.covers(ownedKey) else { return nil }
-            return (datasetID: state.datasetID, watermark: state.watermarks[cache.index])
+        let expected = state.withLock { state -> (dataset: TierDataset, watermark: TierWatermark?)? in
+            guard state.link.isUp, !state.outbox.covers(ownedKey), let dataset = state.dataset else { return nil }
+            return (dataset: dataset, watermark: state.watermarks[cache.index])
         }
         guard let expected, let distrusted = distrustedStamp(of: cache) else { return nil }
 
@@ -26,7 +26,7 @@ extension Tier {
         let entryValue = values[0]
         let watermarkValue = values[1]
 
-        let storedWatermark = TierWatermark(watermarkValue, in: expected.datasetID, isDurable: isDurable)
+        let storedWatermark = TierWatermark(watermarkValue, in: expected.dataset, isDurable: isDurable)
         // The store has lost the watermark, or other peers have replaced it because they found an older dataset. Check at the next tick.
         if storedWatermark == nil || storedWatermark != expected.watermark {
             state.withLock { $0.nextWatermarkCheck = .distantPast }

@@ -86,17 +86,17 @@ extension Tier {
 
     /// Resends all of this peer's entries if the dataset has changed. The outbox is allowed to drain between one slot and the next.
     func resendAll() {
-        let datasetID: String? = state.withLock { state in
+        let shouldStart = state.withLock { state in
             let isReady = state.link.isUp && !state.isCreatingWatermarks && !state.watermarks.isEmpty
-            guard isReady, state.resentDatasetID != state.datasetID, !state.isResending else { return nil }
+            guard isReady, state.needsResend, !state.isResending else { return false }
             state.isResending = true
-            state.resentDatasetID = state.datasetID
-            return state.datasetID
+            state.needsResend = false
+            return true
         }
-        guard let datasetID else { return }
+        guard shouldStart else { return }
 
         let task = tasks.start {
-            let isComplete = await self.resendAll(datasetID)
+            let isComplete = await self.enqueueAllEntries()
             self.endResend(isComplete: isComplete)
         }
         if task == nil {
@@ -109,13 +109,13 @@ extension Tier {
             state.isResending = false
             if !isComplete {
                 // Make a later tick start the resend again.
-                state.resentDatasetID = ""
+                state.needsResend = true
             }
         }
     }
 
     /// Returns whether all entries were queued.
-    private func resendAll(_ datasetID: String) async -> Bool {
+    private func enqueueAllEntries() async -> Bool {
         let hasEntries = caches.all.contains { cache in
             cacheTier(of: cache) != nil && replicator.store.usage(of: cache.index).entries > 0
         }
@@ -133,7 +133,7 @@ extension Tier {
                     return false
                 }
                 // The remaining slots are resent when the store is back.
-                guard state.withLock({ $0.link.isUp && $0.datasetID == datasetID }) else { return false }
+                guard state.withLock({ $0.link.isUp && !$0.needsResend }) else { return false }
             }
         }
         flush()

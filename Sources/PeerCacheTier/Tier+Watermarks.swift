@@ -8,9 +8,18 @@ extension Tier {
     /// The watermarks that a task reads from the store.
     private struct WatermarkCheck: Sendable {
         let caches: [UntypedCache]
-        let datasetID: String
+        let dataset: TierDataset
         /// Whether this peer knows no watermark for these caches yet. No changes are written until it does.
         let isCreating: Bool
+    }
+
+    /// The result of comparing a cache's stored watermark with the one that this peer knows.
+    private enum Reconciliation {
+        case valid
+        /// The cache has a new watermark, so its earlier entries are invalid.
+        case invalidated(reason: String)
+        /// Other peers have replaced the watermark with one of a different dataset.
+        case foundOtherDataset
     }
 
     /// Ensures that each cache has a watermark in the current dataset, because a cache's entries are invalid without a watermark. This
@@ -24,7 +33,7 @@ extension Tier {
         guard let check, !check.caches.isEmpty else { return }
 
         let task = tasks.start {
-            await self.ensureWatermarks(check.caches, check.datasetID)
+            await self.ensureWatermarks(check.caches, check.dataset)
             self.end(check)
             self.flush()
         }
@@ -36,43 +45,49 @@ extension Tier {
     /// Returns the check that is due, if there is one. Missing watermarks take priority over the periodic check.
     private static func beginWatermarkCheck(of caches: [UntypedCache], interval: TimeSpan, _ state: inout State) -> WatermarkCheck? {
         let now = ClusterClock.monotonicNow
-        guard state.link.isUp, !state.isCreatingWatermarks else { return nil }
+        guard state.link.isUp, !state.isCreatingWatermarks, let dataset = state.dataset else { return nil }
 
         let missing = caches.filter { state.watermarks[$0.index] == nil }
         if !missing.isEmpty {
             state.isCreatingWatermarks = true
-            return WatermarkCheck(caches: missing, datasetID: state.datasetID, isCreating: true)
+            return WatermarkCheck(caches: missing, dataset: dataset, isCreating: true)
         }
 
         guard now >= state.nextWatermarkCheck else { return nil }
         state.nextWatermarkCheck = now + interval
-        return WatermarkCheck(caches: caches, datasetID: state.datasetID, isCreating: false)
+        // Until a new watermark is written, the store has the one that it replaces, which would look like a change by another peer.
+        let written = caches.filter { !state.outbox.hasPendingClear(of: $0.index) }
+        return WatermarkCheck(caches: written, dataset: dataset, isCreating: false)
     }
 
     private func end(_ check: WatermarkCheck) {
         if check.isCreating {
             state.withLock { $0.isCreatingWatermarks = false }
+            linkChanges.notify()
         }
     }
 
-    private func ensureWatermarks(_ caches: [UntypedCache], _ datasetID: String) async {
+    private func ensureWatermarks(_ caches: [UntypedCache], _ dataset: TierDataset) async {
         let keys = caches.compactMap { cacheTier(of: $0)?.keyFormat.watermarkKey }
         let values = await call(waitingUntil: .distantFuture) { try await $0.read(keys) }
         guard let values, values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
-            let isSameDataset = reconcileWatermark(of: cache, withStored: value, in: datasetID)
-            guard isSameDataset else {
+            switch reconcileWatermark(of: cache, withStored: value, in: dataset) {
+            case .valid:
+                break
+            case .invalidated(let reason):
+                warnOfInvalidation(because: reason, cache: cache.descriptor)
+            case .foundOtherDataset:
                 // Reconnect to read the dataset ID again.
-                markFailed("other peers found a different dataset in the store")
+                markFailed("other peers found a different dataset in the store", isServerChange: true)
                 return
             }
         }
     }
 
     /// Adopts the store's watermark, or queues a write of it if the store's is missing or outdated.
-    /// - Returns: False if other peers have replaced the watermark with one of a different dataset.
-    private func reconcileWatermark(of cache: UntypedCache, withStored value: [UInt8]?, in datasetID: String) -> Bool {
-        let stored = TierWatermark(value, in: datasetID, isDurable: isDurable)
+    private func reconcileWatermark(of cache: UntypedCache, withStored value: [UInt8]?, in dataset: TierDataset) -> Reconciliation {
+        let stored = TierWatermark(value, in: dataset, isDurable: isDurable)
         let now = cluster.makeStamp(above: .zero)
         // The clock may have moved backwards since the cache was registered.
         let registeredAt = min(cacheTier(of: cache)?.registeredAt ?? now, now)
@@ -80,21 +95,20 @@ extension Tier {
 
         return state.withLock { state in
             // If this peer has connected to another dataset since the read, the result is obsolete.
-            guard state.datasetID == datasetID else { return true }
+            guard state.dataset == dataset else { return .valid }
             let known = state.watermarks[cache.index]
             if let stored, stored.stamp >= (known?.stamp ?? .zero) {
-                state.watermarks[cache.index] = stored
                 if stored.stamp < distrusted {
                     state.outbox.clear(cache.index, upTo: distrusted, keepsChanges: true)
                 }
-                return true
+                return Self.adopt(stored, for: cache.index, in: dataset, &state)
             }
 
             let record = value.flatMap(TierRecord.init)
             // The store has a record, but it is not a watermark of this dataset.
             if known != nil, stored == nil, record != nil {
                 state.watermarks[cache.index] = nil
-                return false
+                return .foundOtherDataset
             }
 
             let watermark: TierWatermark
@@ -102,17 +116,41 @@ extension Tier {
                 watermark = known
             } else if let record {
                 // A watermark from another dataset is simply replaced, because that dataset's entries are invalid anyway.
-                watermark = TierWatermark(stamp: record.stamp.successor, datasetID: datasetID)
+                watermark = TierWatermark(stamp: record.stamp.successor, in: dataset)
             } else if state.isNewDataset {
-                watermark = TierWatermark(stamp: Stamp.zero.successor, datasetID: datasetID)
+                watermark = TierWatermark(stamp: Stamp.zero.successor, in: dataset)
             } else {
                 // The store may have evicted the watermark, which may have recorded a `removeAll`. Removed entries must not come back, so
                 // trust only the entries that were written after this peer registered the cache.
-                watermark = TierWatermark(stamp: registeredAt, datasetID: datasetID)
+                watermark = TierWatermark(stamp: registeredAt, in: dataset)
             }
             state.watermarks[cache.index] = watermark
             state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)
-            return true
+
+            // A reconnect that finds a new dataset has already logged the cause.
+            guard stored == nil, !state.isNewDataset, let replaced = TierWatermark(value) else { return .valid }
+            guard let reason = dataset.possibleLoss(since: replaced.dataset) else { return .valid }
+            return .invalidated(reason: reason)
         }
+    }
+
+    private static func adopt(
+        _ stored: TierWatermark,
+        for cache: CacheIndex,
+        in dataset: TierDataset,
+        _ state: inout State
+    ) -> Reconciliation {
+        var watermark = stored
+        // Peers of 0.7.0 do not store the replica activity. Without it, the next replication ID would invalidate a promoted server.
+        if stored.datasetID == dataset.id, let activity = dataset.replicaActivity, activity > stored.replicaActivity {
+            watermark.replicaActivity = activity
+            state.outbox.clear(cache, upTo: stored.stamp, keepsChanges: true)
+        }
+        let previous = state.watermarks.updateValue(watermark, forKey: cache)
+        guard let previous, previous.datasetID != stored.datasetID else { return .valid }
+
+        // The entries that this peer has written refer to the previous ID.
+        state.needsResend = true
+        return .invalidated(reason: "another peer has replaced the cache's watermark, as a peer of 0.7.0 does after a backup")
     }
 }

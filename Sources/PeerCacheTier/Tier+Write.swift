@@ -74,9 +74,8 @@ extension Tier {
         var entries: [TierWrite] = []
         var byteCount = 0
         for clear in batch.clears {
-            guard let tier = cacheTier(of: caches[clear.cache]), let datasetID = watermarks[clear.cache]?.datasetID else { continue }
-            let record = TierRecord(clear.stamp, .watermark(datasetID: datasetID))
-            entries.append((key: tier.keyFormat.watermarkKey, value: record.bytes, lifetime: nil))
+            guard let tier = cacheTier(of: caches[clear.cache]), let watermark = watermarks[clear.cache] else { continue }
+            entries.append(watermark.write(to: tier.keyFormat.watermarkKey, upTo: clear.stamp))
         }
 
         for change in batch.changes {
@@ -198,10 +197,21 @@ extension Tier {
     /// - Parameter invalidates: Whether the key's earlier versions must go even if no value can be sent.
     package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, invalidates: Bool, isInProgress: Bool = false) {
         state.withLock { state in
-            state.outbox.enqueue(key, hash: hash, stamp, isInProgress: isInProgress)
+            let hasRoom = state.outbox.enqueue(key, hash: hash, stamp, isInProgress: isInProgress)
+            if !hasRoom {
+                state.hasUnreportedOverflow = true
+            }
             if invalidates {
                 state.outbox.recordInvalidation(of: key, at: stamp)
             }
+        }
+    }
+
+    /// The tick reports an overflow, because keys are queued under a lock of the cache's store.
+    func reportOverflow() {
+        let hasOverflowed = state.withLock { exchange(&$0.hasUnreportedOverflow, with: false) }
+        if hasOverflowed, overflowLog.admits() {
+            warnOfInvalidation(because: "the queue of unsent changes has overflowed")
         }
     }
 }

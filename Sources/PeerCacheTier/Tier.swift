@@ -5,6 +5,7 @@ package import PeerCacheEngine
 ///
 /// If a response takes longer than `timeout`, callers continue without the store. A cache that requires the tier has no such fallback. If the
 /// peer has one, the link only counts as slow at first, and its operations keep running until `requestTimeout` has passed.
+/// Such a cache also waits while the peer switches to a new primary.
 package final class Tier: Plugin {
     /// A store operation that is in flight.
     fileprivate struct Call: Sendable {
@@ -28,17 +29,17 @@ package final class Tier: Plugin {
     package struct State: Sendable {
         var link = TierLink()
         var outbox: Outbox
-        /// Identifies the data in the store, and changes if the store restarts or is replaced. ``TierBackend/connect()`` returns this ID.
-        package var datasetID = ""
-        /// Whether the dataset ID changed at the last reconnect, which means that the dataset has only just come into use.
+        /// The result of the latest ``TierBackend/connect()``.
+        var dataset: TierDataset?
+        /// Whether the last reconnect found that writes may be lost, which means that the dataset has only just come into use.
         var isNewDataset = false
         /// The watermark of each cache. Entries in the store are invalid if their stamp is at or below the watermark. This peer sees every
         /// `removeAll`, so it can restore a watermark that the store has lost.
         var watermarks: [CacheIndex: TierWatermark] = [:]
         /// The time of the next check that the watermarks are still in the store.
         var nextWatermarkCheck = MonotonicTime.distantPast
-        /// The ID of the dataset for which this peer has started or completed a resend of all its entries.
-        var resentDatasetID = ""
+        /// Whether this peer has yet to begin a resend of all its entries.
+        var needsResend = true
         var isResending = false
         /// The latest time at which this peer knew of all its cluster's changes.
         var lastContact = ClockReading.zero
@@ -49,6 +50,7 @@ package final class Tier: Plugin {
         fileprivate var connectingTask: UInt64?
         fileprivate var isStopped = false
         var isFlushing = false
+        var hasUnreportedOverflow = false
         var isCreatingWatermarks = false
         /// The slots that this peer has taken over, and whose recent entries it has not queued yet.
         var takenOverSlots = SlotSet()
@@ -70,8 +72,10 @@ package final class Tier: Plugin {
     package let tasks = TaskOwner(countMax: 65_536, threads: .library)
     private let timeout: TimeSpan
     private let logger: Logger
-    private let linkChanges = ChangeSignal()
+    /// Signals changes of the link and of the known watermarks.
+    let linkChanges = ChangeSignal()
     private let slowLinkLog = LogThrottle<SingleTopic>(interval: .seconds(60))
+    let overflowLog = LogThrottle<SingleTopic>(interval: .seconds(60))
 
     /// The time limit for an attempt to connect. It is at least a second, because an attempt takes several round trips.
     private var connectTimeout: TimeSpan { max(timeout, .seconds(1)) }
@@ -175,8 +179,9 @@ package final class Tier: Plugin {
                     state.withLock { $0.calls[id] = nil }
                     waiter.resume(output)
                 } catch {
+                    let isServerChange = (error as? RedisTierStore.ServerError)?.isServerChange == true
                     // Ignore the error if an earlier failure has already aborted this call.
-                    handleFailure("\(error)") { $0.calls[id] != nil }
+                    handleFailure("\(error)", isServerChange: isServerChange) { $0.calls[id] != nil }
                 }
             }
             guard let task else {
@@ -190,7 +195,11 @@ package final class Tier: Plugin {
 
     /// Returns the time until which an operation of this cache waits for a slow link. It has passed unless the cache requires the tier.
     func callerDeadline(for cache: CacheDescriptor?) -> MonotonicTime {
-        guard cache?.requiresTier == true else { return .distantPast }
+        cache?.requiresTier == true ? latestCallerDeadline : .distantPast
+    }
+
+    /// The time until which an operation that starts now can wait at most.
+    var latestCallerDeadline: MonotonicTime {
         let now = ClusterClock.monotonicNow
         let callEnd = min(Deadline.limit, now + TimeSpan(cluster.requestTimeout))
         // A wait ends only at a tick, and a remote caller must then still get the response that says what happened.
@@ -245,8 +254,10 @@ package final class Tier: Plugin {
         let protectedCaches = Set(requiringCaches.map { $0.index })
         state.withLock { $0.outbox.protectedCaches = protectedCaches }
         recordContact()
+        reportOverflow()
 
         let now = ClusterClock.monotonicNow
+        releaseCallersOfSwitch(at: now)
         switch state.withLock({ nextStep(&$0, at: now) }) {
         case .timeOut:
             handleFailure(timeoutReason)
@@ -290,6 +301,20 @@ package final class Tier: Plugin {
         )
     }
 
+    /// Lets the writes continue whose time is up, or all of them if the switch has taken too long. The others wait again.
+    private func releaseCallersOfSwitch(at now: MonotonicTime) {
+        let waiters: [Outbox.Waiter]? = state.withLock { state in
+            guard state.link.isSwitching else { return nil }
+            state.link.expireSwitch(at: now)
+            return state.outbox.releaseWaiters()
+        }
+        guard let waiters else { return }
+        linkChanges.notify()
+        for waiter in waiters {
+            waiter()
+        }
+    }
+
     private func recordContact() {
         // Read the clock first, because the process may be paused after the check.
         let now = cluster.clock.reading()
@@ -327,7 +352,8 @@ package final class Tier: Plugin {
 
     private func connect() async {
         do {
-            let datasetID = try await store.connect()
+            let dataset = try await store.connect()
+            var possibleLoss: String?
             let isConnected = state.withLock { state in
                 // Ignore the connection if the attempt has timed out or the peer has stopped in the meantime.
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
@@ -335,17 +361,24 @@ package final class Tier: Plugin {
                 if case .pending = state.startOutcome {
                     state.startOutcome = .connected
                 }
-                state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != datasetID
-                if state.datasetID != datasetID, !isDurable {
+                possibleLoss = state.dataset.flatMap { dataset.possibleLoss(since: $0) }
+                state.isNewDataset = possibleLoss != nil
+                if state.isNewDataset {
+                    state.needsResend = true
+                }
+                if state.isNewDataset, !isDurable {
                     state.watermarks = [:]
                 }
-                state.datasetID = datasetID
+                state.dataset = dataset
                 state.nextWatermarkCheck = .distantPast
                 return true
             }
             guard isConnected else { return }
             linkChanges.notify()
             logger.info("Tier connected")
+            if let possibleLoss, !isDurable {
+                warnOfInvalidation(because: possibleLoss)
+            }
             ensureWatermarks()
             flush()
         } catch {
@@ -355,22 +388,37 @@ package final class Tier: Plugin {
         }
     }
 
+    /// Reports that values in the store have become invalid without a request from the application.
+    func warnOfInvalidation(because reason: String, cache: CacheDescriptor? = nil) {
+        var metadata: Logger.Metadata = [LogKey.reason.rawValue: "\(reason)"]
+        if let cache {
+            metadata[LogKey.cache.rawValue] = "\(cache.name)"
+        }
+        logger.warning("Tier may have lost writes; ignoring its earlier values. Values in memory stay valid", metadata: metadata)
+    }
+
     /// Marks the connection as failed because the store has behaved unexpectedly.
-    package func markFailed(_ reason: String) {
-        handleFailure(reason) { $0.link.isUp }
+    package func markFailed(_ reason: String, isServerChange: Bool = false) {
+        handleFailure(reason, isServerChange: isServerChange) { $0.link.isUp }
     }
 
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
-    /// - Parameter isUnhandled: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
-    private func handleFailure(_ reason: String, if isUnhandled: (State) -> Bool = { _ in true }) {
+    /// - Parameters:
+    ///   - isServerChange: Whether to switch to the new server, instead of beginning an outage.
+    ///   - isUnhandled: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
+    private func handleFailure(_ reason: String, isServerChange: Bool = false, if isUnhandled: (State) -> Bool = { _ in true }) {
         let now = cluster.makeStamp(above: .zero)
         let aborted = state.withLock { state in
             var aborted = AbortedWork()
             guard isUnhandled(state) else { return aborted }
 
+            if isServerChange {
+                state.link.beginSwitch(at: ClusterClock.monotonicNow, limit: TimeSpan(cluster.requestTimeout))
+            }
             let isRepeated = !state.link.isUp && state.lastFailureReason == reason
-            aborted.isNewFailure = !state.isStopped && !isRepeated
-            state.lastFailureReason = reason
+            aborted.isNewFailure = !state.isStopped && !isRepeated && !state.link.isSwitching
+            // If a switch turns into an outage, its next failure must be logged as a warning.
+            state.lastFailureReason = state.link.isSwitching ? "" : reason
             if case .pending = state.startOutcome {
                 state.startOutcome = .failed(at: now)
             }
@@ -404,7 +452,7 @@ package final class Tier: Plugin {
     /// Waits up to one second for all changes to be written to the store. Returns early if the store is unreachable.
     package func drain() async {
         let deadline = ClusterClock.monotonicNow + Self.drainTimeout
-        while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNow < deadline {
+        while state.withLock({ ($0.link.isUp || $0.link.isSwitching) && !$0.outbox.isEmpty }), ClusterClock.monotonicNow < deadline {
             do {
                 try await ClusterClock.sleep(for: Self.outboxPollInterval)
             } catch {
@@ -414,7 +462,10 @@ package final class Tier: Plugin {
     }
 
     package func stop() {
-        state.withLock { $0.isStopped = true }
+        state.withLock { state in
+            state.isStopped = true
+            state.link.expireSwitch(at: .distantFuture)
+        }
         handleFailure("the peer has stopped")
         tasks.stop()
         store.close()

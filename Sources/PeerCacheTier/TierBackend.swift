@@ -9,7 +9,7 @@ package protocol TierBackend: Sendable {
     /// The threads on which the asynchronous methods must be called.
     var threads: TaskOwner.Threads { get }
 
-    func connect() async throws -> String
+    func connect() async throws -> TierDataset
     func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?]
     func write(_ entries: [TierWrite]) async throws -> [Bool]
 

@@ -23,6 +23,8 @@ struct TierLink: Sendable {
     private(set) var isStarting = true
     /// The last time at which a response was overdue, if the link still counts as slow.
     private var lastOverdue: MonotonicTime?
+    /// The time at which a switch to another server counts as an outage, if one is in progress.
+    private var switchDeadline: MonotonicTime?
 
     static let backoffMin = TimeSpan.milliseconds(100)
     static let backoffMax = TimeSpan.seconds(2)
@@ -43,8 +45,15 @@ struct TierLink: Sendable {
         }
     }
 
-    /// Whether the peer is running without the store because of an outage. This is false during the first attempt to connect.
-    var isUnavailable: Bool { !isUp && !isStarting }
+    /// Whether the peer is running without the store because of an outage. This is false during the first attempt to connect, and
+    /// during a switch.
+    var isUnavailable: Bool { !isUp && !isStarting && !isSwitching }
+
+    /// Whether the peer is reconnecting because the server has changed, as in a failover. Callers wait as they do for a slow link.
+    var isSwitching: Bool { switchDeadline != nil }
+
+    /// Whether only the caches that require the tier wait for it.
+    var isDelayed: Bool { isSlow || isSwitching }
 
     /// Whether the store is connected, but has recently responded late. Only the caches that require the tier wait for it then.
     var isSlow: Bool { lastOverdue != nil }
@@ -57,6 +66,21 @@ struct TierLink: Sendable {
         } else if let lastOverdue, now - lastOverdue >= Self.slowPeriod {
             self.lastOverdue = nil
             lastOutage?.ended = now
+        }
+    }
+
+    /// Lets the failure that is reported next begin a switch. If the link has also failed recently, the failure begins an outage instead,
+    /// so that a server that keeps changing is reported and gets a backoff.
+    mutating func beginSwitch(at now: MonotonicTime, limit: TimeSpan) {
+        guard case .up(let since) = phase else { return }
+        guard failureCount == 0 || now - since >= Self.backoffResetDelay else { return }
+        switchDeadline = now + limit
+    }
+
+    /// Turns a switch into an outage if its time is up.
+    mutating func expireSwitch(at now: MonotonicTime) {
+        if let switchDeadline, now >= switchDeadline {
+            self.switchDeadline = nil
         }
     }
 
@@ -82,6 +106,7 @@ struct TierLink: Sendable {
     mutating func connected(at now: MonotonicTime) {
         phase = .up(since: now)
         isStarting = false
+        switchDeadline = nil
         lastOutage?.ended = now
     }
 
@@ -96,7 +121,7 @@ struct TierLink: Sendable {
             }
         }
 
-        let doublings = min(failureCount, Self.doublingsMax)
+        let doublings = isSwitching ? 0 : min(failureCount, Self.doublingsMax)
         let backoff = min(Self.backoffMax, Self.backoffMin * (1 << doublings))
         let fixedDelay = backoff / 2
         let randomDelay = TimeSpan.nanoseconds(Int64(Double(fixedDelay.nanoseconds) * jitter))

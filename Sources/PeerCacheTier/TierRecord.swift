@@ -11,8 +11,10 @@ package struct TierRecord: Sendable, Hashable {
         ///   - datasetHash: See ``TierRecord/datasetHash(_:for:)``. The value is invalid in any other dataset or version.
         case value([UInt8], expiresAt: WallTime?, typeFingerprint: UInt32, datasetHash: UInt64)
         /// A cache's watermark. An entry is invalid if its stamp is at or below this record's stamp.
-        /// - Parameter datasetID: The dataset ID at the time of writing.
-        case watermark(datasetID: String)
+        /// - Parameters:
+        ///   - datasetID: The dataset ID at the time when the watermark was created.
+        ///   - replicaActivity: See ``TierDataset/replicaActivity``. It takes the place of the dataset hash, which peers of 0.7.0 ignore.
+        case watermark(datasetID: String, replicaActivity: UInt64 = 0)
     }
 
     package var stamp: Stamp
@@ -59,9 +61,9 @@ package struct TierRecord: Sendable, Hashable {
             bytes.reserveCapacity(Layout.headerBytes + value.count)
             appendHeader(.value, expiresAt: expiresAt, typeFingerprint: typeFingerprint, datasetHash: datasetHash, to: &bytes)
             bytes += value
-        case .watermark(let datasetID):
+        case .watermark(let datasetID, let replicaActivity):
             bytes.reserveCapacity(Layout.headerBytes + datasetID.utf8.count)
-            appendHeader(.watermark, expiresAt: nil, typeFingerprint: 0, datasetHash: 0, to: &bytes)
+            appendHeader(.watermark, expiresAt: nil, typeFingerprint: 0, datasetHash: replicaActivity, to: &bytes)
             bytes += datasetID.utf8
         }
         return bytes
@@ -104,7 +106,10 @@ package struct TierRecord: Sendable, Hashable {
                 datasetHash: Self.number(bytes[Layout.datasetHash])
             )
         case .watermark:
-            content = .watermark(datasetID: String(decoding: payload, as: UTF8.self))
+            content = .watermark(
+                datasetID: String(decoding: payload, as: UTF8.self),
+                replicaActivity: Self.number(bytes[Layout.datasetHash])
+            )
         }
     }
 

@@ -110,6 +110,21 @@ import PeerCacheTestTraits
         #endif
     }
 
+    @Test func replicaActivityIsUnknownIfStatisticsMayBeIncomplete() throws {
+        func activity(_ lines: String...) throws -> UInt64? {
+            let text = lines.joined(separator: "\r\n")
+            return RedisTierStore.replicaActivity(try RedisTierStore.info([.bytes(Array(text.utf8))]))
+        }
+        let info = "cmdstat_info:calls=1,usec=27,usec_per_call=27.00,rejected_calls=0,failed_calls=0"
+        let failover = "cmdstat_failover:calls=1,usec=30,usec_per_call=30.00,rejected_calls=5,failed_calls=0"
+        #expect(try activity(info, "master_replid2:0000", "total_net_repl_input_bytes:0") == 0)
+        #expect(try activity(info, failover, "master_replid2:8bea") == 31)
+        #expect(try activity(info, "redis_mode:cluster", "total_net_repl_input_bytes:337") == 337)
+        #expect(try activity(info, "redis_mode:cluster") == nil)
+        #expect(try activity(info, "master_replid2:8bea") == nil)
+        #expect(try activity("total_net_repl_input_bytes:0") == nil)
+    }
+
     @Test func unsupportedServersAreRejectedWithAReason() throws {
         func state(_ info: String) throws -> String {
             try RedisTierStore.datasetID(RedisTierStore.info([.bytes(Array(info.utf8))]))

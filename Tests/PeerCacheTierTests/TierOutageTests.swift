@@ -209,6 +209,24 @@ import PeerCacheTestTraits
         try await withPeers(1, hasLoader: false) { _, caches in try await caches[0].expect(-1, nil) }
     }
 
+    @Test func overflowOfTheQueueIsLoggedOnce() async throws {
+        let log = RecordedLog()
+        try await withCluster(of: 1) {
+            $0.tier = .store(store)
+            $0.logger = log.logger
+        } _: { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
+            try await waitUntilFlushed(peers)
+            store.setMode(.fails)
+            for key in 0..<6000 {
+                try await cache.set(key, "x")
+            }
+            try await ClusterClock.sleep(for: .seconds(1))
+            let warnings = log.lines.filter { $0.hasPrefix("warning Tier may have lost writes") && $0.contains("overflowed") }
+            #expect(warnings.count == 1)
+        }
+    }
+
     @Test(arguments: [1, 2]) func clusterThatStartsDuringAnOutageDropsOnlyReloadableValues(peerCount: Int) async throws {
         let source = source
         let store = store

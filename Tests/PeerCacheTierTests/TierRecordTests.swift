@@ -14,7 +14,7 @@ import PeerCacheTestTraits
             Stamp(clock: ClockReading(rawValue: 1), origin: 2),
             .value([1, 2, 3], expiresAt: WallTime(milliseconds: 1_700_000_000_000), typeFingerprint: 0xFFEE_DDCC, datasetHash: 0x0102)
         ),
-        TierRecord(Stamp(clock: ClockReading(rawValue: 1), origin: 2), .watermark(datasetID: "a state")),
+        TierRecord(Stamp(clock: ClockReading(rawValue: 1), origin: 2), .watermark(datasetID: "a state", replicaActivity: 337)),
     ]
 
     @Test(arguments: records) func recordsRoundTrip(record: TierRecord) {

@@ -114,8 +114,8 @@ private struct CustomTier: TierBackend, Redacted {
 
     var threads: TaskOwner.Threads { .application }
 
-    func connect() async throws -> String {
-        try await store.connect()
+    func connect() async throws -> TierDataset {
+        TierDataset(id: try await store.connect())
     }
 
     func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {

@@ -62,6 +62,18 @@ import Testing
         try await eventually("the tier answers", seconds: 10) { peers.allSatisfy { $0.tier?.isUp == true } }
     }
 
+    private func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
+        #expect(try await replica.execute("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
+        try await waitUntilInSync(replica)
+    }
+
+    private func waitUntilInSync(_ replica: RedisServerProcess) async throws {
+        try await eventually("the replica is in sync") {
+            guard case .bytes(let info) = try await replica.execute("INFO", "replication") else { return false }
+            return String(decoding: info, as: UTF8.self).contains("master_link_status:up")
+        }
+    }
+
     /// Breaks and then repairs the server under continuous load, and checks that no operation fails or returns a stale value.
     private func expectNoFailures(
         _ name: String,
@@ -190,13 +202,6 @@ import Testing
         let first = try await RedisServerProcess()
         let second = try await RedisServerProcess()
         let source = VersionedSource(keys: 1)
-        func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
-            #expect(try await replica.execute("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
-            try await eventually("the replica is in sync") {
-                guard case .bytes(let info) = try await replica.execute("INFO", "replication") else { return false }
-                return String(decoding: info, as: UTF8.self).contains("master_link_status:up")
-            }
-        }
         func promote(_ server: RedisServerProcess) async throws {
             #expect(try await server.execute("REPLICAOF", "NO", "ONE") == .status("OK"))
         }
@@ -219,6 +224,42 @@ import Testing
         }
     }
 
+    /// A first replica changes the primary's replication ID in the same way as `redis-cli --rdb`.
+    @Test func valuesSurviveAttachingAFirstReplica() async throws {
+        let primary = try await RedisServerProcess("--repl-diskless-sync-delay", "0")
+        let replica = try await RedisServerProcess()
+        let source = VersionedSource(keys: 1)
+        func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
+            try await withPeers(1, primary, source) { peers, _ in
+                try await body(peers[0].cache("kept", key: Int.self, value: String.self, options: .cacheOnly()))
+            }
+        }
+        try await withCache { cache in try await cache.set(1, "kept") }
+        try await follow(replica, primary)
+        try await withCache { cache in
+            let found = try await cache.get(1)
+            #expect(found == "kept")
+        }
+    }
+
+    /// The address leads to a replica for a while, until a second failover makes that server the primary again.
+    @Test func writeWaitsForAPlannedFailover() async throws {
+        let first = try await RedisServerProcess("--repl-diskless-sync-delay", "0")
+        let second = try await RedisServerProcess()
+        try await follow(second, first)
+        try await withPeers(1, first, VersionedSource(keys: 1)) { peers, _ in
+            let cache = peers[0].cache("kept", key: Int.self, value: String.self, options: .cacheOnly())
+            try await cache.set(1, "before")
+            #expect(try await first.execute("FAILOVER") == .status("OK"))
+            try await waitUntilInSync(first)
+
+            async let write: Void = cache.set(1, "after")
+            try await eventually("the write is rejected") { peers[0].tier?.isUp == false }
+            try await eventually("the failback has begun") { try await second.execute("FAILOVER") == .status("OK") }
+            try await write
+        }
+    }
+
     /// The test makes Redis reject writes with `NOREPLICAS`, and the store must throw that error. The store must not treat `NOREPLICAS`
     /// like an out-of-memory error, because the peers would then assume that their writes had reached the tier.
     @Test func serverThatRejectsWritesReportsReason() async throws {
@@ -229,7 +270,7 @@ import Testing
             valueBytesMax: 2 << 20,
             logger: Logger(label: "test")
         )
-        let entry = TierEntry(
+        let entry: TierWrite = (
             key: Array("peercache:1:a:b".utf8),
             value: TierRecord(Stamp(clock: ClockReading(rawValue: 1), origin: 1), .removal).bytes,
             lifetime: nil
@@ -360,9 +401,23 @@ import Testing
     }
 }
 
-/// Lets `checkTierStore` test the library's Redis store.
-extension RedisTierStore: TierStore {
+/// Runs the checks for custom stores on the library's Redis store.
+func checkTierStore(_ store: RedisTierStore) async throws {
+    try await checkTierStore(RedisStoreAdapter(store: store))
+}
+
+private struct RedisStoreAdapter: TierStore {
+    let store: RedisTierStore
+
+    func connect() async throws -> String {
+        try await store.connect().id
+    }
+
+    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
+        try await store.read(keys)
+    }
+
     func write(_ entries: [TierEntry]) async throws -> [Bool] {
-        try await write(entries.map { ($0.key, $0.value, $0.lifetime) })
+        try await store.write(entries.map { ($0.key, $0.value, $0.lifetime) })
     }
 }
