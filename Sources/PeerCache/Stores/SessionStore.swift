@@ -17,7 +17,7 @@ internal import PeerCacheEngine
 ///
 /// The methods throw the errors of ``Cache``. If a session's owner is too slow, or none of its replicas responds, reads throw
 /// `.peerUnreachable`, so that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws
-/// `.keyTooLong`.
+/// `.keyTooLong`. The calls that end a session ignore cancellation.
 public struct SessionStore: Sendable {
     /// How long a request may take without being able to undo a logout.
     static let requestDurationMax = Duration.seconds(600)
@@ -77,6 +77,17 @@ public struct SessionStore: Sendable {
         prefix: String = ""
     ) async throws -> String {
         let json = try StoredJSON.encode(value)
+        guard let oldID else {
+            return try await storeUnderNewID(json, user: user, ttl: ttl, prefix: prefix)
+        }
+        return try await ignoringCancellation {
+            let id = try await storeUnderNewID(json, user: user, ttl: ttl, prefix: prefix)
+            try await remove(prefix + oldID)
+            return id
+        }
+    }
+
+    private func storeUnderNewID(_ json: ByteBuffer, user: String?, ttl: Duration?, prefix: String) async throws -> String {
         var id = SecureRandom.hexadecimalDigits(wordCount: Self.idWordCount)
         if !StoredJSON.expiresImmediately(ttl) {
             if let ttl {
@@ -88,9 +99,6 @@ public struct SessionStore: Sendable {
                 }
                 try await cache.set(SessionKeys(prefix + id).hashed, json, ttl: ttl)
             }
-        }
-        if let oldID {
-            try await remove(prefix + oldID)
         }
         return id
     }
@@ -245,17 +253,24 @@ public struct SessionStore: Sendable {
     /// - Parameter ttl: The time to live, or nil for the session's lifetime.
     func renew(_ id: String, for ttl: Duration?, makeData: (ByteBuffer) -> ByteBuffer) async throws -> Bool {
         guard StoredJSON.isValidKey(id) else { return false }
-        return try await withKeys(for: id) { keys in
-            let keys = try await logins.renew(keys.ticket, for: ttl ?? keys.lifetime) ? keys : keys.afterLogin
-            if StoredJSON.expiresImmediately(ttl) {
-                return try await expire(keys)
+        if StoredJSON.expiresImmediately(ttl) {
+            return try await ignoringCancellation {
+                try await withKeys(for: id) { keys in try await expire(renewLogin(of: keys, for: ttl)) }
             }
+        }
+        return try await withKeys(for: id) { keys in
+            let keys = try await renewLogin(of: keys, for: ttl)
             return try await applyIfPresent(to: keys) { entry in
                 let data = makeData(entry.value)
                 guard let newTTL = ttl ?? renewedTTL(for: keys, remaining: entry.ttl) else { return .replace(data) }
                 return .store(data, ttl: newTTL)
             }
         }
+    }
+
+    /// Returns the keys under which the session is stored, which depend on whether its login is still valid.
+    private func renewLogin(of keys: SessionKeys, for ttl: Duration?) async throws -> SessionKeys {
+        try await logins.renew(keys.ticket, for: ttl ?? keys.lifetime) ? keys : keys.afterLogin
     }
 
     /// Removes a session, and returns whether it existed.
@@ -309,13 +324,24 @@ public struct SessionStore: Sendable {
     /// counted, and the store logs one warning.
     public func remove(_ id: String) async throws {
         guard StoredJSON.isValidKey(id) else { return }
-        try await withKeys(for: id, logOut)
+        try await ignoringCancellation { try await withKeys(for: id, logOut) }
     }
 
     /// Ends all sessions that ``logIn(_:user:replacing:ttl:)`` has begun for a user. It takes two writes, however many there are.
     ///
     /// Instances of releases without this method still accept these sessions until they expire. If this throws, retry it.
     public func logOutEverywhere(user: String) async throws {
+        try await ignoringCancellation { try await revokeLogins(of: user) }
+    }
+
+    /// Runs a logout to its end. A web server cancels a request whose client has disconnected, and that client never learns of a failure.
+    ///
+    /// The unstructured task is not cancelled with its caller. It ends at the logout's deadline, and the caller waits for it.
+    private func ignoringCancellation<Result: Sendable>(_ logout: @escaping @Sendable () async throws -> Result) async throws -> Result {
+        try await Task { try await logout() }.value
+    }
+
+    private func revokeLogins(of user: String) async throws {
         try await withDeadline {
             guard let ticket = try await logins.currentTicket(of: user) else {
                 // A replica or the tier may still have a record that the read has not found.
