@@ -12,8 +12,8 @@ extension Cache {
     /// This method waits for the key's owner, like ``remove(_:)``, so no healthy instance reads the old value afterwards. If the owner is
     /// slow or unreachable, the method does not wait for the request timeout. Instead, this peer tries to clear the healthy replicas, and
     /// retries in the background until the owner or its successor acknowledges. After the call returns, this process never reads the old
-    /// value, even if the task was cancelled. Other processes can read the old value until the removal is acknowledged. If this process
-    /// exits first, the old value can remain until it expires.
+    /// value, even if the task was cancelled. Other processes can read the old value until the removal is acknowledged. A graceful stop
+    /// waits for that, for up to `handOverTimeout`. If this process exits first, the old value can remain until it expires.
     ///
     /// A retry can also remove a value that was written after this call, so use ``remove(_:)`` for values that exist only in the cache. If
     /// the queue of retries outgrows `memory / 16` bytes, this peer empties the affected caches on all peers instead.

@@ -4,7 +4,7 @@ extension CachePeer {
         if let describeError = configuration.describeError {
             return describeError
         }
-        // A release build without any variables is in development mode too, but may well serve real users.
+        // A release build in its checkout can be in development mode too, but may well serve real users.
         if configuration.isInDevelopmentMode, !CachePeerConfiguration.isReleaseBuild {
             return { String(reflecting: $0) }
         }

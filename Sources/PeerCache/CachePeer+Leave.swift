@@ -19,28 +19,21 @@ extension CachePeer {
 
     /// Leaves the cluster so that other peers take over this peer's slots. Then finishes the requests in flight and stops the transport.
     func leave(_ transport: PeerTransport) async {
+        let deadline = ClusterClock.monotonicNow + TimeSpan(configuration.handOverTimeout)
+        await deliverInvalidationsBeforeLeaving(until: deadline)
+
         cluster.lifecycle.stop(transport)
         let others = transport.view?.potentialOwners.map(\.id).filter { $0 != cluster.me } ?? []
         engine.replicator.beginHandoff()
         // Changes do not wait for a leaving peer, so it must give up its near cache first.
         engine.coherence.near.disable()
         transport.leave()
-        let deadline = ClusterClock.monotonicNow + TimeSpan(configuration.handOverTimeout)
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
         let end = await waitForHandoff(transport, others, deadline)
         // Determine the cause now, because every member is disconnected once the transport has stopped.
         let cause = causeOfFailure(end, transport)
 
-        let areRemovalsAcknowledged = await engine.removalRetrier.drain(within: .seconds(1))
-        if !areRemovalsAcknowledged {
-            cluster.logger.warning(
-                "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
-                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.pendingCount)"]
-            )
-        }
-        for plugin in engine.plugins.all {
-            await plugin.drain()
-        }
+        await deliverInvalidationsAfterHandoff(until: deadline) { Self.mayHaveSuccessor(transport.view, others) }
         engine.cancelTasks()
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]

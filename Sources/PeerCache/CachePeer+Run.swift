@@ -9,12 +9,13 @@ extension CachePeer {
     /// Runs the peer, which listens, joins the cluster and serves requests until ``stop()`` or a graceful shutdown. Call this only once.
     ///
     /// On shutdown, the peer announces that it is leaving and keeps serving for `leaveGrace`. It then waits until other peers have fetched
-    /// the values that have no other replica. That wait lasts at most `handOverTimeout`. If all other peers are also leaving, the wait ends
-    /// after three seconds, unless discovery lists a new peer. If the task is cancelled, the peer leaves immediately and logs how many
-    /// values were lost.
+    /// the values that have no other replica, and have acknowledged its invalidations. That wait lasts at most `handOverTimeout`. If all
+    /// other peers are also leaving, the wait ends after three seconds, unless discovery lists a new peer. If the task is cancelled, the
+    /// peer leaves immediately and logs how many values were lost.
     ///
-    /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
-    ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
+    /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options or a
+    ///   deployed release build has no variables, `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with
+    ///   those of other processes.
     public func run() async throws {
         guard try beginRunning() else { return }
         try await serve(onListening: {})
@@ -79,8 +80,8 @@ extension CachePeer {
             await waitForStopRequest()
             return
         }
+        try checkProductionSettings()
         warnOfWeakSecurity()
-        warnOfDevelopmentMode()
         try await withAdmin {
             for plugin in engine.plugins.all {
                 await plugin.start()
@@ -114,7 +115,7 @@ extension CachePeer {
     }
 
     /// Shuts the peer down gracefully, for programs without a `ServiceGroup`. Returns after the peer has handed off the values that only
-    /// this peer stores. This takes at most `leaveGrace + handOverTimeout` plus a few seconds.
+    /// this peer stores, and has delivered its invalidations. This takes at most `leaveGrace + handOverTimeout` plus a few seconds.
     ///
     /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call `stop()`
     /// first, a later ``run()`` or ``start(onFailure:)`` returns immediately.

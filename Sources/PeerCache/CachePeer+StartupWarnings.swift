@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// Warns at startup of settings that are valid, but are probably a mistake in production.
+/// Checks at startup for settings that are valid, but are a mistake in production.
 extension CachePeer {
     /// The length of 128 bits in hexadecimal.
     private static let recommendedSecretBytes = 32
@@ -20,14 +20,32 @@ extension CachePeer {
         }
     }
 
-    func warnOfDevelopmentMode() {
-        guard configuration.warnsOfDevelopmentMode else { return }
-        cluster.logger.warning(
-            """
-            Release build is in development mode, so its caches are shared only on this machine; in production, set PEERCACHE_SECRET \
-            and either PEERCACHE_DNS or PEERCACHE_PEERS
-            """,
-            metadata: [LogKey.cluster.rawValue: "\(configuration.cluster)"]
-        )
+    /// This runs at the start, because the program can still set the addresses in code after it has read the variables.
+    func checkProductionSettings() throws {
+        switch configuration.buildWithoutSettings {
+        case .deployedRelease?:
+            throw PeerCacheError(
+                .invalidConfiguration,
+                """
+                This release build is not told how to find its other instances, so each machine would have its own sessions and caches.
+                For a cluster, set these variables on all instances:
+                  PEERCACHE_DNS=NAME:7600 (a name that resolves to all instances)
+                  PEERCACHE_SECRET=SECRET (the output of `openssl rand -hex 32`)
+                For a single machine that runs one instance at a time, set:
+                  PEERCACHE_BIND=127.0.0.1:7600
+                  PEERCACHE_PEERS=127.0.0.1:7600
+                """
+            )
+        case .releaseInCheckout?:
+            cluster.logger.warning(
+                """
+                Release build is in development mode, so its caches are shared only on this machine; in production, set PEERCACHE_SECRET \
+                and either PEERCACHE_DNS or PEERCACHE_PEERS
+                """,
+                metadata: [LogKey.cluster.rawValue: "\(configuration.cluster)"]
+            )
+        case .development?, nil:
+            break
+        }
     }
 }

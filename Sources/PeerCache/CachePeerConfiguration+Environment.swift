@@ -14,12 +14,12 @@ extension CachePeerConfiguration {
     /// ``CacheProcess`` calls this method for you. Call it yourself only if you create a ``CachePeer`` directly.
     ///
     /// If no variable gives an address, a secret or a certificate, up to eight instances on this machine find each other. Each listens on
-    /// 127.0.0.1, on the first free one of eight ports between 17600 and 17999. In a release build, the peer then warns at startup that it
-    /// cannot reach other machines.
+    /// 127.0.0.1, on the first free one of eight ports between 17600 and 17999. A release build then starts only in its checkout, and
+    /// warns that it cannot reach other machines.
     ///
     /// Those instances join each other only if the same user runs them from the same checkout. Outside a checkout, a debug build joins
-    /// that user's instances in its own directory, and a release build joins that user's other release builds. Peers in a test runner join
-    /// only those of the same process. These restrictions do not apply if you set ``discovery`` or change the host of ``bind``.
+    /// that user's instances in its own directory. Peers in a test runner join only those of the same process. These restrictions do not
+    /// apply if you set ``discovery`` or change the host of ``bind``.
     ///
     /// In production, set `PEERCACHE_SECRET` and either `PEERCACHE_DNS` or `PEERCACHE_PEERS`. The peer then listens on all interfaces, on
     /// the port that those addresses share, or else on port 7600. `PEERCACHE_BIND` overrides this.
@@ -39,7 +39,7 @@ extension CachePeerConfiguration {
             cluster: cluster,
             environment: environment ?? ProcessInfo.processInfo.environment,
             logger: logger,
-            isReleaseBuild: isReleaseBuild
+            build: .current
         )
     }
 
@@ -49,7 +49,7 @@ extension CachePeerConfiguration {
         return settings.text("role") != nil
     }
 
-    init(cluster: String, environment: [String: String], logger: Logger, isReleaseBuild: Bool) throws(PeerCacheError) {
+    init(cluster: String, environment: [String: String], logger: Logger, build: BuildKind) throws(PeerCacheError) {
         let settings = Settings(environment: environment, logger: logger)
         settings.warnOfUnknownVariables(in: environment)
         try self.init(settings, defaultCluster: cluster)
@@ -61,9 +61,9 @@ extension CachePeerConfiguration {
                 "other machines can reach this address, so set PEERCACHE_ADMIN_TOKEN to the output of `openssl rand -hex 16`"
             )
         }
-        guard let productionSetting = Self.productionSettings.first(where: { settings.text($0, isSecret: true) != nil }) else {
-            useDevelopmentAddresses(in: .current(isReleaseBuild: isReleaseBuild))
-            warnsOfDevelopmentMode = isReleaseBuild
+        guard let productionSetting = Self.firstProductionSetting(in: settings) else {
+            useDevelopmentAddresses(in: .current)
+            buildWithoutSettings = build
             return
         }
         bind = try settings.endpoint("bind") ?? Endpoint(host: "::", port: discoveryPort ?? 7600)
@@ -78,6 +78,10 @@ extension CachePeerConfiguration {
     /// The settings that turn off development mode. If it stayed on despite one of them, each machine would silently form its own cluster.
     /// One TLS setting is enough here, because the parser requires all four.
     private static let productionSettings = ["dns", "peers", "secretFile", "secret", "tlsCertificate", "bind", "advertise", "otherRegion"]
+
+    static func firstProductionSetting(in settings: Settings) -> String? {
+        productionSettings.first { settings.text($0, isSecret: true) != nil }
+    }
 
     /// One sentence of advice for each setting that a production peer needs and does not have.
     private var missingProductionSettings: [String] {

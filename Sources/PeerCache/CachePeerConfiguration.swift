@@ -28,18 +28,18 @@ public struct CachePeerConfiguration: Sendable {
         didSet {
             if bind.port != oldValue.port {
                 fallbackPortCount = 0
-                warnsOfDevelopmentMode = false
             }
             if bind.host != oldValue.host {
                 developmentScope = nil
+                buildWithoutSettings = nil
             }
         }
     }
 
     /// The number of consecutive ports after `bind.port` to try if that port is in use. Choosing another port resets it.
     var fallbackPortCount: UInt16 = 0
-    /// Whether the peer warns at startup that it cannot reach other machines. Choosing another port resets it.
-    var warnsOfDevelopmentMode = false
+    /// The kind of this build, if the settings were read but none of them is for production. Choosing a host or a discovery resets it.
+    var buildWithoutSettings: BuildKind?
 
     /// The address at which other peers reach this one. It must not be a wildcard such as 0.0.0.0. Port 0 stands for the listening port. If
     /// nil, the peer advertises its listening address. A peer that listens on a wildcard advertises the local address from which it reaches
@@ -49,7 +49,10 @@ public struct CachePeerConfiguration: Sendable {
 
     /// How this peer finds its first peers. Defaults to `.none`, so it runs alone until another peer connects to it.
     public var discovery = Discovery.none {
-        didSet { developmentScope = nil }
+        didSet {
+            developmentScope = nil
+            buildWithoutSettings = nil
+        }
     }
 
     /// Restricts a development cluster to one user and checkout. It is nil outside development mode.
@@ -114,9 +117,10 @@ public struct CachePeerConfiguration: Sendable {
     /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.
     public var leaveGrace: Duration = .milliseconds(500)
 
-    /// How long a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. Defaults to 20 s. With zero, values that
-    /// only this peer stores are lost. Keep `handOverTimeout + leaveGrace` shorter than the time that the system allows for a shutdown.
-    /// On a busy cluster, allow two seconds more than the transfer needs, because replicas first give way to requests.
+    /// How long a graceful shutdown waits for other peers to fetch this peer's keys and to acknowledge its invalidations, 0...10 min.
+    /// Defaults to 20 s. With zero, values that only this peer stores are lost. Keep `handOverTimeout + leaveGrace` shorter than the time
+    /// that the system allows for a shutdown. On a busy cluster, allow two seconds more than the transfer needs, because replicas first
+    /// give way to requests.
     public var handOverTimeout: Duration = .seconds(20)
 
     /// The number of bytes per second that this peer may fetch when it takes over keys, 64 KiB...16 GiB. A higher rate finishes sooner but

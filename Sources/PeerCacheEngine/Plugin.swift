@@ -4,20 +4,20 @@ package protocol Plugin: Sendable {
     func start() async
     /// Runs while the peer listens, until the task is cancelled.
     func run() async
-    /// Called when a leaving peer has handed off its slots. It should wait for at most ``drainTimeout``.
-    func drain() async
+    /// Called when a leaving peer has handed off its slots. It may wait until `deadline` for work that would otherwise be lost.
+    func drain(until deadline: MonotonicTime) async
     func handle(_ event: PluginEvent)
     /// Handles a request on its connection's event loop, or returns `false` if the request is not meant for this plug-in.
     func handleRequest(_ message: IncomingMessage) -> Bool
 }
 
 extension Plugin {
-    /// How long a leaving peer waits for one plug-in's unfinished work.
+    /// How long a leaving peer waits for work that other peers can take over.
     package static var drainTimeout: TimeSpan { .seconds(1) }
 
     package func start() async {}
     package func run() async {}
-    package func drain() async {}
+    package func drain(until _: MonotonicTime) async {}
     package func handle(_: PluginEvent) {}
 
     package func handleRequest(_: IncomingMessage) -> Bool {

@@ -7,7 +7,7 @@ package import PeerCacheEngine
 /// The plug-in that sends invalidations to other regions (`regions.md`). Normally, a key's owner sends the invalidation for each write. The
 /// plug-in also tracks the writes that this peer receives as a replica. If their owner dies, this peer sends the invalidations instead.
 package final class Regions: Plugin, WriteObserver {
-    /// How often ``drain()`` checks whether the other regions have acknowledged everything.
+    /// How often ``drain(until:)`` checks whether the other regions have acknowledged everything.
     private static let drainPollInterval = Duration.milliseconds(20)
     /// A key hash that belongs to the first slot. The top bits of a hash select its slot.
     private static let hashInFirstSlot: UInt64 = 0
@@ -140,10 +140,11 @@ package final class Regions: Plugin, WriteObserver {
 
     // MARK: Leaving
 
-    /// Waits up to one second for pending invalidations to be acknowledged, and then hands off the rest to the other members.
-    package func drain() async {
-        let deadline = ClusterClock.monotonicNow + Self.drainTimeout
-        while isAwaitingReachableRegion, ClusterClock.monotonicNow < deadline {
+    /// Waits for pending invalidations to be acknowledged, and then hands off the rest to the other members.
+    package func drain(until deadline: MonotonicTime) async {
+        let isLastMember = cluster.routing.placement.isEmpty
+        let waitEnd = isLastMember ? deadline : ClusterClock.monotonicNow + Self.drainTimeout
+        while isAwaitingReachableRegion, ClusterClock.monotonicNow < waitEnd {
             do {
                 try await ClusterClock.sleep(for: Self.drainPollInterval)
             } catch {

@@ -11,13 +11,13 @@ import Testing
     private let log = RecordedLog()
 
     /// Reads variables whose names are given without the `PEERCACHE_` prefix.
-    private func read(_ variables: [String: String], isReleaseBuild: Bool = false) throws -> CachePeerConfiguration {
+    private func read(_ variables: [String: String], build: BuildKind = .development) throws -> CachePeerConfiguration {
         let environment = Dictionary(uniqueKeysWithValues: variables.map { ("PEERCACHE_" + $0.key, $0.value) })
         var configuration = try CachePeerConfiguration(
             cluster: "shop",
             environment: environment,
             logger: log.logger,
-            isReleaseBuild: isReleaseBuild
+            build: build
         )
         configuration.eventLoopGroup = testEventLoopGroup()
         return configuration
@@ -79,11 +79,11 @@ import Testing
             await peer.stop()
             return log.lines.dropFirst(before).count { $0.hasPrefix("warning Release build is in development mode") }
         }
-        #expect(try await warningCount(read([:], isReleaseBuild: true)) == 1)
-        #expect(try await warningCount(read([:], isReleaseBuild: false)) == 0)
-        #expect(try await warningCount(read(["BIND": "127.0.0.1:7600", "PEERS": "127.0.0.1:7600"], isReleaseBuild: true)) == 0)
-        var overridden = try read([:], isReleaseBuild: true)
-        overridden.bind.port = 7600
+        #expect(try await warningCount(read([:], build: .releaseInCheckout)) == 1)
+        #expect(try await warningCount(read([:], build: .development)) == 0)
+        #expect(try await warningCount(read(["BIND": "127.0.0.1:7600", "PEERS": "127.0.0.1:7600"], build: .releaseInCheckout)) == 0)
+        var overridden = try read([:], build: .releaseInCheckout)
+        overridden.discovery = .none
         #expect(try await warningCount(overridden) == 0)
     }
 

@@ -5,6 +5,8 @@ extension CacheProcess {
         case server
         /// A short-lived program, such as a migration. The peer is an observer, so it can read and invalidate the servers' caches. It
         /// stores no values, opens no port and runs no service. If you set the peer's `role`, that role applies instead.
+        ///
+        /// If the process exits with invalidations that it could not deliver, it prints an error, and its exit status is 1.
         case command
         /// The peer shares nothing, uses no network and runs no service. It is usable without a start, and stops immediately.
         case test
@@ -38,8 +40,12 @@ extension CacheProcess {
         }
 
         /// Resets the settings that are meant for a server.
-        func restrict(_ configuration: inout CachePeerConfiguration) {
+        func restrict(_ configuration: inout CachePeerConfiguration, arguments: [String]) {
             guard self != .server else { return }
+            if Self.asksForHelp(arguments) {
+                // Vapor starts the process even to print its help, which must work without variables.
+                configuration.buildWithoutSettings = nil
+            }
             configuration.runsServices = false
             configuration.admin = nil
             if self == .test {

@@ -72,11 +72,16 @@ public final class CacheProcess: Sendable {
             configuration.role = .observer
         }
         configure(&configuration)
-        mode.restrict(&configuration)
+        mode.restrict(&configuration, arguments: CommandLine.arguments)
 
         self.mode = mode
         peer = try CachePeer(configuration: configuration)
-        if mode == .test {
+        switch mode {
+        case .server:
+            break
+        case .command:
+            CommandExit.watch(peer)
+        case .test:
             peer.startStandalone()
         }
     }
@@ -115,7 +120,8 @@ public final class CacheProcess: Sendable {
         }
     }
 
-    /// Shuts the services down gracefully, and then stops the peer, which hands off its values. Stop the web server first.
+    /// Shuts the services down gracefully, and then stops the peer, which hands off its values and delivers its invalidations. Stop the
+    /// web server first. If a ``Mode/command`` cannot deliver them within `handOverTimeout`, this returns, and the exit status will be 1.
     ///
     /// Like ``CachePeer/stop()``, this ignores cancellation, and can be called more than once or without a start.
     public func stop() async {

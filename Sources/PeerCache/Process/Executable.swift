@@ -43,6 +43,15 @@ enum Executable {
         }
     }
 
+    /// Returns the directory that contains the executable's build folder, such as `.build` or `.build-release`. Outside a build folder,
+    /// this returns the executable's own directory.
+    static func checkout(of path: String) -> String {
+        let components = path.split(whereSeparator: { $0 == "/" })
+        let buildFolder = components.lastIndex { $0 == ".build" || $0.hasPrefix(".build-") }
+        let end = buildFolder ?? max(0, components.count - 1)
+        return "/" + components[..<end].joined(separator: "/")
+    }
+
     static func isTestRunner(_ path: String) -> Bool {
         testRunnerSuffixes.contains { path.hasSuffix($0) } || isRunnerOfTarget(path)
     }

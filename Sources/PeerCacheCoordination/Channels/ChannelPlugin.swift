@@ -77,7 +77,7 @@ final class ChannelPlugin: Plugin, MetricSource {
     }
 
     /// Says goodbye to all peers, so that a deploy does not cause `.missed`. A connection sends its queued packets before it closes.
-    func drain() async {
+    func drain(until _: MonotonicTime) async {
         close()
         for connection in cluster.directory.all() {
             let isUpToDate = reportGaps(to: connection)

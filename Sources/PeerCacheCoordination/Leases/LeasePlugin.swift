@@ -27,7 +27,7 @@ final class LeasePlugin: Plugin, MetricSource {
         }
     }
 
-    func drain() async {
+    func drain(until _: MonotonicTime) async {
         await releases.wait(until: ClusterClock.monotonicNow + Self.drainTimeout) {
             singletons.all.allSatisfy { $0.held.load(ordering: .relaxed) == 0 }
         }

@@ -12,7 +12,7 @@ package final class RemovalRetrier: Sendable {
     private let cluster: Cluster
     private let caches: CacheRegistry
     private let lease: LeaseKeeper
-    private let pendingRemovals: PendingRemovals
+    let pendingRemovals: PendingRemovals
 
     init(cluster: Cluster, caches: CacheRegistry, lease: LeaseKeeper, pendingRemovals: PendingRemovals) {
         self.cluster = cluster
@@ -128,17 +128,15 @@ package final class RemovalRetrier: Sendable {
         return true
     }
 
-    /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.
-    package func drain(within timeout: Duration) async -> Bool {
-        let deadline = ClusterClock.monotonicNow + TimeSpan(timeout)
-        while !pendingRemovals.isIdle, ClusterClock.monotonicNow < deadline {
+    /// Keeps starting retries while `condition` holds, unless the deadline passes or the task is cancelled.
+    package func retry(until deadline: MonotonicTime, while condition: () -> Bool) async {
+        while condition(), ClusterClock.monotonicNow < deadline {
             tick()
             do {
                 try await ClusterClock.sleep(for: Self.drainPollInterval)
             } catch {
-                break
+                return
             }
         }
-        return pendingRemovals.isIdle
     }
 }

@@ -135,9 +135,9 @@ import Testing
         var testSettings = try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:], logger: log.logger)
         testSettings.eventLoopGroup = testEventLoopGroup()
         let scope = try #require(testSettings.developmentScope)
-        let executable = "\(try #require(scope.directory))/.build/debug/App"
+        let executable = "\(scope.directory)/.build/debug/App"
         var serverSettings = testSettings
-        serverSettings.useDevelopmentAddresses(in: DevelopmentScope(user: scope.user, executable: executable, isReleaseBuild: false))
+        serverSettings.useDevelopmentAddresses(in: DevelopmentScope(user: scope.user, executable: executable))
 
         let peers = try [serverSettings, testSettings].map { try CachePeer(configuration: $0) }
         for (peer, database) in zip(peers, ["development", "test"]) {
@@ -232,6 +232,34 @@ import Testing
         await command.stop()
         #expect(ClusterClock.monotonicNow - start < .milliseconds(500))
         #expect(warnings == [])
+    }
+
+    @Test func commandInDevelopmentHasNothingToInvalidateWithoutAServer() async throws {
+        let command = try makeProcess(.command)
+        let users = users(command, database: "unused")
+        try await command.start()
+        await users.invalidate(1)
+        let start = ClusterClock.monotonicNow
+        await command.stop()
+        #expect(ClusterClock.monotonicNow - start < .milliseconds(500))
+        #expect(command.peer.undeliveredInvalidationCount == 0)
+    }
+
+    @Test func cancelledCommandInDevelopmentFindsItsServerBeforeItStops() async throws {
+        try await withServer { server in
+            let served = users(server, database: "new")
+            try await served.set(1, "old")
+            let command = try makeProcess(.command)
+            let observed = users(command, database: "unused")
+            try await command.start()
+            let work = Task {
+                withUnsafeCurrentTask { $0?.cancel() }
+                await observed.invalidate(1)
+                await command.stop()
+            }
+            await work.value
+            try await served.expect(1, "new")
+        }
     }
 
     @Test(arguments: [CacheProcess.Mode.command, .test]) func servicesRunOnlyInAServer(mode: CacheProcess.Mode) async throws {

@@ -9,7 +9,7 @@ import Testing
 /// Tests what a new user sees in development mode, and after common mistakes. The peers use the in-memory network.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct SetupMistakeTests {
     private let log = RecordedLog()
-    private let scope = DevelopmentScope(user: 1, executable: "/src/shop/.build/debug/web", isReleaseBuild: false)
+    private let scope = DevelopmentScope(user: 1, executable: "/src/shop/.build/debug/web")
 
     private var warnings: [String] { log.lines.filter { $0.hasPrefix("warning") } }
 
@@ -39,23 +39,12 @@ import Testing
     @Test func developmentClusterIncludesOnlyOneUserAndCheckout() async throws {
         let scopes = [
             scope,
-            DevelopmentScope(user: 1, executable: "/src/shop/.build/debug/worker", isReleaseBuild: false),
-            DevelopmentScope(user: 2, executable: "/src/shop/.build/debug/web", isReleaseBuild: false),
-            DevelopmentScope(user: 1, executable: "/src/copy/.build/debug/web", isReleaseBuild: false),
+            DevelopmentScope(user: 1, executable: "/src/shop/.build/debug/worker"),
+            DevelopmentScope(user: 2, executable: "/src/shop/.build/debug/web"),
+            DevelopmentScope(user: 1, executable: "/src/copy/.build/debug/web"),
         ]
         let counts = try await memberCounts(of: scopes.map(developmentConfiguration))
         #expect(counts == [2, 2, 1, 1])
-        #expect(warnings.isEmpty)
-    }
-
-    @Test func installedReleaseBuildsOfTwoUsersAreKeptApart() async throws {
-        let scopes = [
-            DevelopmentScope(user: 1, executable: "/srv/shop/releases/1/web", isReleaseBuild: true),
-            DevelopmentScope(user: 1, executable: "/srv/shop/releases/2/web", isReleaseBuild: true),
-            DevelopmentScope(user: 2, executable: "/srv/shop/releases/2/web", isReleaseBuild: true),
-        ]
-        let counts = try await memberCounts(of: scopes.map(developmentConfiguration))
-        #expect(counts == [2, 2, 1])
         #expect(warnings.isEmpty)
     }
 
@@ -95,7 +84,7 @@ import Testing
 
     @Test func explicitDiscoveryEndsTheDevelopmentScope() throws {
         var configuration = try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:])
-        #expect(configuration.developmentScope?.directory?.isEmpty == false)
+        #expect(configuration.developmentScope?.directory.isEmpty == false)
         configuration.discovery = .peers(["127.0.0.1:7600"])
         #expect(configuration.developmentScope == nil)
     }
@@ -106,13 +95,10 @@ import Testing
         #expect(configuration.developmentScope == nil)
     }
 
-    @Test func releaseAndDebugBuildsOfACheckoutShareAScope() {
-        let file: String = #filePath
-        let root = file.split(whereSeparator: { $0 == "/" }).dropLast(4).joined(separator: "/")
-        let release = DevelopmentScope(user: 1, executable: "/\(root)/.build/release/web", isReleaseBuild: true)
-        let debug = DevelopmentScope(user: 1, executable: "/\(root)/.build/debug/web", isReleaseBuild: false)
-        #expect(release.directory == "/\(root)")
-        #expect(release == debug)
+    @Test(arguments: [".build/release", ".build-release/release"]) func releaseAndDebugBuildsOfACheckoutShareAScope(folder: String) {
+        let release = DevelopmentScope(user: 1, executable: "/src/shop/\(folder)/web")
+        #expect(release.directory == "/src/shop")
+        #expect(release == scope)
     }
 
     @Test func loneDevelopmentInstanceLogsOnlyInformation() async throws {
@@ -126,9 +112,8 @@ import Testing
     }
 
     /// The neighbor stands for another program whose name leads to the same ports.
-    @Test func loneInstalledReleaseBuildLogsOnlyInformation() async throws {
-        let installed = DevelopmentScope(user: 1, executable: "/srv/shop/releases/2/web", isReleaseBuild: true)
-        var configuration = developmentConfiguration(in: installed)
+    @Test func loneInstanceBesideAnotherClusterLogsOnlyInformation() async throws {
+        var configuration = developmentConfiguration(in: scope)
         let peer = try CachePeer(configuration: configuration)
         configuration.cluster = "blog"
         let neighbor = try CachePeer(configuration: configuration)
