@@ -45,6 +45,17 @@ import Testing
         try await eventually("the table is empty", seconds: 60) { table.count == 0 }
     }
 
+    @Test(arguments: ["key", "all"]) func rowForACacheOnlyCacheIsRejected(kind: String) async throws {
+        try await withFeed(peers: 1) { _, holder, _ in
+            let carts = holder.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+            try await carts.set(1, "cart")
+            table.insert("carts", kind, "1")
+            try await eventually("the row is applied or rejected") { table.count == 0 || warnings.contains { $0.contains("rejected") } }
+            #expect(table.count == 1)
+            try await carts.expect(1, "cart")
+        }
+    }
+
     /// The triggers still name "products", and the feed runs on the old or on the new release.
     @Test(arguments: ["products", "goods"], [0, 1]) func rowsReachOtherVersionsAndRenamedCaches(newName: String, holder: Int) async throws {
         try await withTestCluster(2) { cluster in

@@ -80,8 +80,16 @@ import Testing
         }
     }
 
-    @Test(arguments: [(6, 1), (5, 2)])
-    func oneNameWithDifferentSettingsWarnsOnce(limit: Int, minutes: Int) throws {
+    @Test func oneNameWithTwoPeriodsIsRefused() async throws {
+        let peer = try CachePeer(configuration: testConfiguration { $0.logger.logLevel = .critical })
+        _ = logins(peer, per: .hours(1))
+        _ = logins(peer, per: .minutes(1))
+        try #require(peer.engine.caches.firstError != nil)
+        let error = try await expectError(.invalidConfiguration) { try await peer.start() }
+        #expect(error?.message.contains("its own name") == true)
+    }
+
+    @Test func oneNameWithTwoLimitsWarnsOnce() throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone { $0.logger = log.logger }
         func warningCount() -> Int {
@@ -91,7 +99,7 @@ import Testing
         _ = logins(peer)
         #expect(warningCount() == 0)
         for _ in 0..<2 {
-            #expect(logins(peer, limit: limit, per: .minutes(minutes)).limit == limit)
+            #expect(logins(peer, limit: 6).limit == 6)
         }
         #expect(warningCount() == 1)
     }

@@ -16,20 +16,38 @@ extern void *__libc_malloc(size_t);
 extern void *__libc_calloc(size_t, size_t);
 extern void *__libc_realloc(void *, size_t);
 extern void *__libc_memalign(size_t, size_t);
+extern void __libc_free(void *);
+extern size_t malloc_usable_size(void *);
 
 static __thread int64_t allocations;
+static __thread int64_t retained_bytes;
 
 int64_t peercache_test_allocations(void) { return allocations; }
+int64_t peercache_test_retained_bytes(void) { return retained_bytes; }
 
-void *malloc(size_t size) { allocations++; return __libc_malloc(size); }
-void *calloc(size_t count, size_t size) { allocations++; return __libc_calloc(count, size); }
-void *realloc(void *old, size_t size) { allocations++; return __libc_realloc(old, size); }
-void *memalign(size_t alignment, size_t size) { allocations++; return __libc_memalign(alignment, size); }
-void *aligned_alloc(size_t alignment, size_t size) { allocations++; return __libc_memalign(alignment, size); }
+static void *counted(void *memory) {
+    allocations++;
+    retained_bytes += (int64_t)malloc_usable_size(memory);
+    return memory;
+}
+
+void *malloc(size_t size) { return counted(__libc_malloc(size)); }
+void *calloc(size_t count, size_t size) { return counted(__libc_calloc(count, size)); }
+void *memalign(size_t alignment, size_t size) { return counted(__libc_memalign(alignment, size)); }
+void *aligned_alloc(size_t alignment, size_t size) { return counted(__libc_memalign(alignment, size)); }
+
+void *realloc(void *old, size_t size) {
+    retained_bytes -= (int64_t)malloc_usable_size(old);
+    return counted(__libc_realloc(old, size));
+}
+
+void free(void *memory) {
+    retained_bytes -= (int64_t)malloc_usable_size(memory);
+    __libc_free(memory);
+}
 
 int posix_memalign(void **result, size_t alignment, size_t size) {
-    allocations++;
-    void *memory = __libc_memalign(alignment, size);
+    void *memory = counted(__libc_memalign(alignment, size));
     if (memory == NULL) return ENOMEM;
     *result = memory;
     return 0;
@@ -38,5 +56,6 @@ int posix_memalign(void **result, size_t alignment, size_t size) {
 #else
 
 int64_t peercache_test_allocations(void) { return -1; }
+int64_t peercache_test_retained_bytes(void) { return 0; }
 
 #endif

@@ -1,0 +1,152 @@
+import PeerCacheCore
+import PeerCacheTestTraits
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests values that are built from a cache that `dependsOn` does not list.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct UnlistedInputTests {
+    private typealias Strings = Cache<Int, String>
+
+    enum Build: CaseIterable {
+        case loader
+        case batchLoader
+        case closure
+    }
+
+    private let rows = Rows()
+    private let builds = Rows()
+
+    private func products(_ peer: CachePeer) -> Strings {
+        peer.cache("products", key: Int.self, value: String.self, options: .reloadable()) { [rows] in rows[$0] ?? "old" }
+    }
+
+    private func render(_ id: Int, from products: Strings) async throws -> String? {
+        _ = builds.query(id)
+        return try await products.get(id)
+    }
+
+    private func pages(_ peer: CachePeer, _ build: Build = .loader, options: CacheOptions = .reloadable()) -> Strings {
+        let products = products(peer)
+        switch build {
+        case .loader:
+            return peer.cache("pages", key: Int.self, value: String.self, options: options) { try await render($0, from: products) }
+        case .batchLoader:
+            return peer.cache("pages", key: Int.self, value: String.self, codec: .utf8, options: options, batch: 1) { ids in
+                [ids[0]: Loaded(try await render(ids[0], from: products))]
+            }
+        case .closure:
+            return peer.cache("pages", key: Int.self, value: String.self, options: options)
+        }
+    }
+
+    private func change(_ id: Int, to row: String, on peer: CachePeer) async {
+        rows.set(id, row)
+        await products(peer).invalidate(id)
+    }
+
+    @Test(arguments: Build.allCases, [1, 2, 3]) func changeRemovesOnlyTheValuesBuiltFromIt(build: Build, peerCount: Int) async throws {
+        try await withTestCluster(peerCount, prepare: { _ = pages($0, build) }) { cluster in
+            let cache = pages(cluster.peers[0], build)
+            let input = products(cluster.peers[0])
+            func page(_ id: Int) async throws -> String? {
+                guard build == .closure else { return try await cache.get(id) }
+                return try await cache.getOrLoad(id) { try await render(id, from: input) }
+            }
+            for id in 1...2 {
+                let first = try await page(id)
+                #expect(first == "old")
+            }
+
+            await change(1, to: "new", on: cluster.peers[peerCount - 1])
+            #expect(try await page(1) == "new")
+            #expect(try await page(2) == "old")
+            #expect(builds.queries == 3)
+        }
+    }
+
+    @Test func inputNextToAListedOneIsRecorded() async throws {
+        let peer = try CachePeer.alone()
+        let ratings = peer.cache("ratings", key: Int.self, value: String.self, options: .reloadable())
+        let cache = pages(peer, options: .reloadable().with(dependsOn: [ratings]))
+        try await cache.expect(1, "old")
+        await change(1, to: "new", on: peer)
+        try await cache.expect(1, "new")
+    }
+
+    @Test func readInADetachedTaskAddsNoDependency() async throws {
+        let peer = try CachePeer.alone()
+        let input = products(peer)
+        let cache = peer.cache("pages", key: Int.self, value: String.self) { id in
+            try await Task.detached { try await input.get(id) }.value
+        }
+        try await cache.expect(1, "old")
+        await change(1, to: "new", on: peer)
+        try await cache.expect(1, "old")
+    }
+
+    @Test func valueWithMoreInputCachesThanPeersAcceptIsNotStored() async throws {
+        let peer = try CachePeer.alone()
+        let inputs = (0...32).map { number in peer.cache("input-\(number)", key: Int.self, value: String.self) { _ in "input" } }
+        let cache = peer.cache("pages", key: Int.self, value: String.self) { try await inputs[$0].get(0) }
+        for id in inputs.indices {
+            try await cache.expect(id, "input")
+        }
+        #expect(try await cache.getIfPresent(31) == "input")
+        #expect(try await cache.getIfPresent(32) == nil)
+    }
+
+    @Test func peerThatJoinsLaterLearnsTheDependency() async throws {
+        try await withTestCluster(2, prepare: { _ = pages($0) }) { cluster in
+            try await pages(cluster.peers[0]).expect(1, "old")
+            try await pages(cluster.peers[0]).expect(2, "old")
+            let new = try await cluster.join()
+            await change(1, to: "new", on: new)
+            try await pages(new).expect(1, "new")
+            try await pages(new).expect(2, "old")
+            #expect(builds.queries == 3)
+        }
+    }
+
+    /// No remaining instance has run the loader, so none of them tells the last one about the dependency.
+    @Test(arguments: [false, true]) func valuesDoNotOutlastTheOnlyInstanceThatKnewTheirInput(isKilled: Bool) async throws {
+        try await withTestCluster(3, prepare: { _ = pages($0) }) { cluster in
+            let builder = cluster.peers[0]
+            let survivor = cluster.peers[1]
+            let cached = try await pages(builder).getMany(0..<10)
+            try #require(cached.count == 10)
+            if isKilled {
+                try await cluster.kill(builder)
+            } else {
+                try await cluster.stop(builder)
+            }
+            try await cluster.settle()
+            try await ClusterClock.sleep(for: .seconds(1))
+
+            let new = try await cluster.join()
+            for id in 0..<10 {
+                await change(id, to: "new", on: new)
+            }
+            for id in 0..<10 {
+                try await pages(survivor).expect(id, "new")
+            }
+        }
+    }
+
+    @Test func valuesSurviveADeployWhoseInstancesRunTheLoader() async throws {
+        try await withTestCluster(2, prepare: { _ = pages($0) }) { cluster in
+            let oldPeers = cluster.peers
+            try await pages(oldPeers[0]).expect(0, "old")
+            for (index, old) in oldPeers.enumerated() {
+                let new = try await cluster.join()
+                try await pages(new).expect(index + 1, "old")
+                try await cluster.stop(old)
+            }
+            try await ClusterClock.sleep(for: .seconds(1))
+            #expect(try await pages(cluster.peers[0]).getIfPresent(0) == "old")
+        }
+    }
+}
