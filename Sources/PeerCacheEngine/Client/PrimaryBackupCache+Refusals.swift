@@ -46,6 +46,7 @@ extension PrimaryBackupCache {
     }
 
     private func error(for refusal: Refusal) -> EngineError {
-        EngineError(.peerUnreachable, cluster.explain("\(cluster.describe(refusal)). Nothing was changed."))
+        let kind: ErrorKind = refusal.reason == .lockedKey ? .overloaded : .peerUnreachable
+        return EngineError(kind, cluster.explain("\(cluster.describe(refusal)). Nothing was changed."))
     }
 }

@@ -112,6 +112,9 @@ extension PrimaryBackupCache {
             return conflict()
         case .notOwner(let placement, let reason):
             return refusedWrite(Refusal(by: owner, reason: reason), under: placement, routing)
+        // The owner holds the request while other callers have the key's lock, and answers probes meanwhile.
+        case .unanswered(.timedOut) where !policy.hasFallback && cluster.health[owner].isAnswering:
+            return .failed(.conflict, busyKeyError(at: owner))
         case let response:
             return try unanswered(response, by: owner, mayHaveWritten: false)
         }
@@ -179,6 +182,13 @@ extension PrimaryBackupCache {
         if versioned.updateLock != 0 {
             cluster.post(cache.message(.releaseUpdateLock(versioned.updateLock), key: key.bytes), to: owner)
         }
+    }
+
+    private func busyKeyError(at owner: PeerID) -> EngineError {
+        EngineError(
+            .overloaded,
+            "Cache \"\(cache.name)\": the update timed out in the key's queue at its owner (\(cluster.describe(owner))). Nothing was changed."
+        )
     }
 
     private func conflict<Result>() -> KeyRouter.Attempt<Result> {
