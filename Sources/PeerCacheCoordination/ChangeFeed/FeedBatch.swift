@@ -11,6 +11,7 @@ struct FeedBatch {
 
     enum Rejection: String, Error {
         case unknownCache = "the application has not registered the cache on this instance"
+        case cacheOnly = "the cache is cache-only, so an invalidation would lose its values; remove the rule, or make the cache reloadable"
         case unknownKind = "the kind is not 'key', 'tag' or 'all'"
         case missingValue = "the value is NULL; check the column name in the trigger"
         case invalidKey = "the value does not fit the cache's key type; check the trigger's column, or a custom type's init(keyText:)"
@@ -94,11 +95,11 @@ struct FeedBatch {
 
     private init() {}
 
-    /// Returns a group that clears a cache, or nil if the application has not registered it.
-    static func group(clearing cache: String, peer: CachePeer) -> Group? {
+    /// Returns a group that clears a cache. Throws if the feed cannot invalidate that cache.
+    static func group(clearing cache: String, peer: CachePeer) throws(Rejection) -> Group {
         var batch = FeedBatch()
-        try? batch.add(ChangeFeed.Row(id: 1, cache: cache, kind: Kind.all.rawValue, value: nil), peer: peer)
-        return batch.groups.first
+        try batch.add(ChangeFeed.Row(id: 1, cache: cache, kind: Kind.all.rawValue, value: nil), peer: peer)
+        return batch.groups[0]
     }
 
     /// Makes groups clear their whole cache instead of their keys or tags.
@@ -114,6 +115,7 @@ struct FeedBatch {
     private mutating func add(_ row: ChangeFeed.Row, peer: CachePeer) throws(Rejection) {
         guard !row.cache.hasPrefix(Self.reservedPrefix) else { throw .unknownCache }
         guard let (cache, keyType) = peer.cache(invalidatedAs: row.cache) else { throw .unknownCache }
+        guard !cache.descriptor.failsClosed else { throw .cacheOnly }
         guard let kind = Kind(rawValue: row.kind) else { throw .unknownKind }
         let value = try Self.parse(row.value, as: kind, keyType: keyType)
 

@@ -9,8 +9,10 @@ final class RateLimitServer: Plugin, MetricSource {
     private static let attemptsMax = 100
 
     let limiters = NamedStates<LocalCounts>()
+    /// Limiters with one name must have one period, because the shorter would reset the counts of the longer.
+    let firstPeriods = NamedStates<Duration>()
     let firstSettings = FirstSettings(
-        warning: "Rate limiters with the same name have different settings, which can reset their counts; give each limiter its own name"
+        warning: "Rate limiters with the same name have different settings, but share their counts; give each limiter its own name"
     )
     private let callers: RemoteCallers
 

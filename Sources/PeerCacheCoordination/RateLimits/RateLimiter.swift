@@ -68,7 +68,7 @@ extension CachePeer {
     /// Creates a rate limiter. Limiters with the same name share their counts across the cluster.
     ///
     /// If an argument is invalid, the error is logged, and a later `run()` throws `.invalidConfiguration`. If this peer already has a
-    /// limiter with this name and another limit or period, a warning is logged. With another `memoryMax`, `run()` throws.
+    /// limiter with this name and another limit, a warning is logged. With another period or `memoryMax`, `run()` throws.
     ///
     /// - Parameters:
     ///   - name: The name of the limiter, 1...100 bytes of UTF-8.
@@ -85,11 +85,15 @@ extension CachePeer {
         memoryMax: CachePeerConfiguration.ByteCount? = nil
     ) -> RateLimiter<Key> {
         let validPeriod = min(max(period, .milliseconds(1)), RateLimitRequest.periodMax.duration)
+        let plugin = engine.plugins.first { RateLimitServer(callers: engine.callers) }
+        let firstPeriod = plugin.firstPeriods.state(named: name) { period }
         var problem: String?
         if limit < 0 {
             problem = "the limit is \(limit); use zero or more"
         } else if period != validPeriod {
             problem = "the period is \(period); use 1 ms...365 days"
+        } else if period != firstPeriod {
+            problem = "the period is \(period), but it is \(firstPeriod) in another limiter with this name; give each limiter its own name"
         }
         validate("rate limiter", named: name, problem: problem)
 
@@ -102,7 +106,6 @@ extension CachePeer {
         options.acrossRegions = .nothing
         options.announcesMemoryMax = true
 
-        let plugin = engine.plugins.first { RateLimitServer(callers: engine.callers) }
         let counts = cache(RateLimitServer.cachePrefix + name, key: UInt64.self, value: ByteBuffer.self, options: options)
         let local = plugin.limiters.state(named: name) { LocalCounts() }
 

@@ -71,8 +71,11 @@ final class TriggerChecker: Sendable {
             // A rule for an unknown cache records no version, so it is reported at every check.
             let hasChanged = version != report.recordedVersion
             guard hasChanged || mayLoseRows || report.problem != nil else { continue }
-            guard let group = FeedBatch.group(clearing: rule.target.cache, peer: peer) else {
-                problems.append("\(rule.summary): \(FeedBatch.Rejection.unknownCache.rawValue)")
+            let group: FeedBatch.Group
+            do {
+                group = try FeedBatch.group(clearing: rule.target.cache, peer: peer)
+            } catch {
+                problems.append("\(rule.summary): \(error.rawValue)")
                 continue
             }
             if let problem = report.problem {
