@@ -15,7 +15,7 @@ package final class CacheMetrics: Sendable {
 
     /// Records the durations of loader calls.
     package struct Loads: Sendable {
-        package let durations = StripedHistograms<SingleSeries>(.loads)
+        package let durations = StripedHistograms<SingleSeries>(.loads, striping: .shared)
         package let timer: Timer?
 
         package func record(_ duration: TimeSpan) {
@@ -26,7 +26,7 @@ package final class CacheMetrics: Sendable {
 
     package let labels: MetricLabels
     let counters = StripedCounters<CacheCounter>()
-    let errors = StripedCounters<ErrorKind>()
+    let errors = StripedCounters<ErrorKind>(striping: .shared)
     /// The places in the store that the cache's versions have had.
     package let storeIndices = Lock<Set<CacheIndex>>([])
     package let loadError = Lock<(any Error)?>(nil)

@@ -5,10 +5,10 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     /// The number of words per series: one count for each bucket, followed by the sum of the durations.
     private let wordsPerSeries: Int
 
-    package init(_ buckets: DurationBuckets) {
+    package init(_ buckets: DurationBuckets, striping: Striping = .perThread) {
         self.buckets = buckets
         wordsPerSeries = buckets.labels.count + 1
-        storage = StripedCounters<Series>.Storage(counterCount: wordsPerSeries * Series.allCases.count)
+        storage = StripedCounters<Series>.Storage(counterCount: wordsPerSeries * Series.allCases.count, striping: striping)
     }
 
     /// Records a duration. This costs two atomic additions and takes no lock.
