@@ -5,7 +5,7 @@ extension Cache {
     ///
     /// Use this if loading needs something that only the caller has. `load` runs in the caller's task, with its actor and task-local
     /// values, and never after this call has returned. Cache reads inside it bypass the near cache. ``CacheOptions/loadTimeout`` does
-    /// not cancel it.
+    /// not cancel it. It counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it returns.
     ///
     /// Only one caller in the cluster runs `load` for a key, and concurrent callers share the result. If that caller is cancelled or dies,
     /// a waiting caller runs its own closure. If `load` takes more than half of ``CacheOptions/loadTimeout``, a second caller may also
@@ -135,7 +135,7 @@ extension Cache {
             let renewal = lease.old == nil ? nil : reader?.renewal
             built = try await runClosure(load, for: key, replacing: lease.old, oldIsFallback: oldIsFallback, renewal: renewal)
         } catch {
-            let stale = await untyped.leaseHolder.end(lease, of: key, LoadLease.Outcome(error))
+            let stale = await untyped.client.end(lease, of: key, after: error)
             if let stale, let value = value(of: stale, key, token: nil) {
                 reader?.endRead(of: key.hash, in: untyped.inputs, stale)
                 return value
@@ -165,8 +165,8 @@ extension Cache {
         let previous = old.flatMap { PreviousValue($0, codec) }
         let replaced = previous.map { ReplacedValue(value: $0.value, ttl: $0.found.ttl?.duration) }
         let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, tracker: untyped.inputs)
-        let startedAt = untyped.statistics.beginLoad()
-        defer { untyped.statistics.endLoad(since: startedAt) }
+        let startedAt = try untyped.sourceLoader.beginClosure()
+        defer { untyped.sourceLoader.endClosure(since: startedAt) }
         let loaded: Loaded<Value> = try await context.run { try await load(replaced) }
         var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
         // The original belongs to this caller.

@@ -258,8 +258,8 @@ extension Cache {
     func peekLocalStore(_ key: Key) -> Value? {
         guard untyped.descriptor.failure == nil, !untyped.cluster.lifecycle.isStopped else { return nil }
         let key = untyped.descriptor.key(key.keyBytes)
+        untyped.inputs.becomeInputOfCurrentLoad()
         let found = mayPeek(key) ? untyped.entries.storedValue(key) : nil
-        untyped.inputs.warnIfUnlistedInput()
         if let recorder = untyped.inputs.activeRecorder {
             recorder.record(key.hash, in: untyped.inputs, found)
             recorder.limitToLocalAbsence(of: key, in: untyped.inputs)

@@ -12,7 +12,7 @@ extension Cache: NamedCache {
         LoadContext.current?.inputs?.discardInputs()
     }
 
-    /// Declares that the application has no access to this cache, so that no warning asks for it to be listed in `dependsOn`.
+    /// Declares that the application has no access to this cache, so that it does not become an input of the loads that read it.
     package func markInternal() {
         untyped.inputs.dependencyNode.markInternal()
     }
@@ -23,11 +23,12 @@ extension CacheOptions {
         let name: String
     }
 
-    /// The caches from which this cache's values are built, at most 32. Defaults to none.
+    /// The caches from which this cache's values are known to be built, at most 32. Defaults to none.
     ///
-    /// PeerCache records which of their keys a loader or a `getOrLoad` closure reads. When one of those keys changes, the loaded value is
-    /// invalidated too. Every write to one of these caches then waits for all peers. A strict cache can be listed here, but cannot depend
-    /// on other caches. See `docs/tags.md, "Derived values"`.
+    /// PeerCache records which keys of other caches a loader or a `getOrLoad` closure reads. When one of those keys changes, the loaded
+    /// value is invalidated too. A cache that is not listed here becomes an input at its first such read. List it if a batch loader reads
+    /// it, or if the read may run in a detached task. Every write to an input waits for all peers. A strict cache can be an input, but
+    /// cannot depend on other caches. See `docs/tags.md, "Derived values"`.
     public var dependsOn: [any NamedCache] {
         get { inputNames.map(Input.init) }
         set { inputNames = Set(newValue.map(\.name)).sorted() }

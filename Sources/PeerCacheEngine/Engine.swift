@@ -29,6 +29,8 @@ package final class Engine: Sendable {
     /// The tasks that resolve the misses of this peer's keys. They have their own limit, because they mostly wait for other instances.
     private let lookups: TaskOwner
     package let hotKeys = HotKeys()
+    private let readHistory = ReadHistory()
+    private let writeStamps = WriteStamps()
     private let nearLoan: NearLoan
     package let nearRenewer: NearRenewer
     private let nearValidator: NearValidator
@@ -113,7 +115,9 @@ package final class Engine: Sendable {
         writes = WriteTracking(replication: replication, journal: journal, gate: gate)
 
         links = CacheLinks(caches: caches, pendingRemovals: pendingRemovals)
-        dependencies = DependencyGraph(cluster: cluster, caches: caches)
+        dependencies = DependencyGraph(cluster: cluster, caches: caches) { [weak plugins = plugins] name in
+            plugins?.send(.inputAdded(dependentName: name))
+        }
         tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
         callers = RemoteCallers(cluster: cluster, caches: caches)
         doubtClearer = DoubtClearer(cluster: cluster, replicator: replicator)
@@ -145,6 +149,8 @@ package final class Engine: Sendable {
             dependencies: dependencies,
             tagForwarder: tagForwarder,
             hotKeys: hotKeys,
+            readHistory: readHistory,
+            writeStamps: writeStamps,
             lostSlots: lostSlots,
             lookups: lookups,
             loaders: loaders,
@@ -178,6 +184,7 @@ package final class Engine: Sendable {
         replicator.reportRecentReads()
         writes.journal.tick()
         tagForwarder.tick()
+        dependencies.tick()
         doubtClearer.tick()
         tickLocally()
     }

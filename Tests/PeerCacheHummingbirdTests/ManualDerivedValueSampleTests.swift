@@ -12,11 +12,10 @@ import Testing
     @Test func pageIsRemovedWithTheProductBehindItsSummary() async throws {
         let process = try CacheProcess(cluster: "shop")
         let names = Lock([6: "Desk", 7: "Lamp"])
-        var options = CacheOptions.reloadable(ttl: .minutes(5))
+        let options = CacheOptions.reloadable(ttl: .minutes(5))
         let products = process.peer.cache("products", key: Int.self, value: String.self, options: options) { id in
             names.withLock { $0[id] }
         }
-        options.dependsOn = [products]
         let summaries = process.peer.cache("summaries", key: Int.self, value: String.self, options: options) { id in
             "\(try await products.get(id) ?? "") with \(try await products.getMany([id + 1]).values.joined())"
         }

@@ -53,7 +53,7 @@ import Testing
         let products = process.peer.cache("products", key: Int.self, value: String.self, options: .reloadable(ttl: .minutes(5))) { _ in
             name.withLock { $0 }
         }
-        let pages = ResponseCache(process.peer, options: .reloadable(ttl: .seconds(60)), dependsOn: [products])
+        let pages = ResponseCache(process.peer, options: .reloadable(ttl: .seconds(60)))
 
         let router = Router()
         router.add(middleware: ResponseCacheMiddleware(pages))

@@ -86,6 +86,10 @@ struct CacheHosting: Plugin {
         switch event {
         case .connectionOpened(let connection):
             announceAllCaches(to: connection)
+        case .inputAdded(let dependentName):
+            if let dependent = caches[dependentName] {
+                Self.announce(dependent)
+            }
         case .connectionClosed(let connection):
             caches.announcements.closed(connection)
         case .tick:
@@ -152,6 +156,9 @@ struct CacheHosting: Plugin {
         }
         let inputs = cache.inputs.compactMap { String(validating: $0, as: UTF8.self) }
         let hasNewInputs = dependencies.add(known.name, dependsOn: inputs, isRelayed: cache.isRelayed)
+        if !cache.isRelayed {
+            dependencies.announcers.record(connection.peer, announcing: inputs, of: known.name)
+        }
 
         // Observers connect to only a few members, so members relay an observer's new caches, and all new dependencies.
         // A linked cache is always relayed, because the other members may be retiring it.
@@ -216,12 +223,7 @@ extension WireCache {
             hostOptions: types.hostOptions ?? cache.ownHostOptions
         )
 
-        let inputNames: [String]
-        if types.isHosted {
-            inputNames = inputs ?? cache.derivedValues.dependencies.announcedInputs(of: cache.name)
-        } else {
-            inputNames = inputs ?? cache.derivedValues.dependencies.ownInputs(of: cache.descriptor)
-        }
+        let inputNames = inputs ?? cache.derivedValues.dependencies.inputsToAnnounce(of: cache.descriptor)
         fields = cache.fields.definitions
         hasVersions = cache.descriptor.isVersion || cache.otherVersions.node.hasOtherVersions
         self.inputs = inputNames.map { Array($0.utf8) }

@@ -12,6 +12,8 @@ struct PeerServices {
     let dependencies: DependencyGraph
     let tagForwarder: TagRemovalForwarder
     let hotKeys: HotKeys
+    let readHistory: ReadHistory
+    let writeStamps: WriteStamps
     let lostSlots: LostSlotTracker
     /// The tasks that resolve the misses of this peer's keys.
     let lookups: TaskOwner

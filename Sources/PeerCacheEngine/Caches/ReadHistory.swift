@@ -1,8 +1,9 @@
 /// Records where recent reads were served from, so that `explain` can report it. Each read is packed into one word of a fixed-size table,
-/// and overwrites the record of any other key at the same position.
+/// and overwrites the record of any other key at the same position. All caches of a peer share the table, because each hashes
+/// its keys with its own secret.
 package struct ReadHistory: Sendable {
     /// The number of records. It must be a power of two.
-    private static let recordCount = 1024
+    private static let recordCount = 4096
 
     // From its lowest bit, a word holds three bits for the source, three bits for the miss reason, and the upper bits of the key's hash.
     private static let fieldMask: UInt64 = 0b111

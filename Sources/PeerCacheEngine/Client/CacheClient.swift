@@ -102,6 +102,16 @@ package final class CacheClient: Sendable {
         return outcome
     }
 
+    /// Ends the lease of a `getOrLoad` closure that has thrown or was refused. Returns a cached value to serve instead, if there is one.
+    package func end(_ lease: LoadLease, of key: HashedKey, after error: any Error) async -> FoundValue? {
+        let stale = await leaseHolder.end(lease, of: key, LoadLease.Outcome(error))
+        // A refused closure passes its lease on, so the owner has offered no value.
+        guard error.coded?.underlying is TooManyLoads, cache.staleWindow > .zero else { return stale }
+        guard let stored = await fencedReader.readEvenIfExpired(key) else { return nil }
+        statistics.recordStaleRead(stored)
+        return stored
+    }
+
     /// Reads a key without loading it. The result is not near-cached, because the owner sends no invalidations for this kind of read.
     package func readStored(_ key: HashedKey) async throws -> FoundValue? {
         let recorder = inputs.beginRecordedRead()

@@ -1,8 +1,8 @@
 /// Records which caches are built from which other caches (`protocol.md, "Dependencies"`).
 ///
-/// A peer learns a dependency from its own registration or from another peer's announcement. A process can therefore write to an
-/// input cache without having registered the dependent cache. A dependency is kept until one of its caches is retired, because derived
-/// values can outlast the peer that declared it.
+/// A peer learns a dependency from its own registration, from a read by one of its loads, or from another peer's announcement. A process
+/// can therefore write to an input cache without having registered the dependent cache. A dependency is kept until one of its caches is
+/// retired, because derived values can outlast the peer that declared it.
 package final class DependencyGraph: Sendable {
     /// The state of one cache. It belongs to the cache's name, so it is kept when a registration replaces a hosted cache.
     package final class Node: Sendable {
@@ -16,7 +16,9 @@ package final class DependencyGraph: Sendable {
         let loadedEntries = LoadedEntries()
         let unreadInputs = UnreadInputs()
         let warningLog = LogThrottle<DependencyWarning>()
-        /// Whether the cache is wrapped in a type that an application cannot list in `dependsOn`.
+        /// The full names of the caches that this process's loads have read, although `dependsOn` does not list them.
+        let unlistedInputs = Lock<[String]>([])
+        /// Whether the cache is wrapped in another type, whose reads are not inputs.
         let isInternal = Atomic(false)
 
         package func markInternal() {
@@ -48,15 +50,19 @@ package final class DependencyGraph: Sendable {
     }
 
     /// Bounds the graph, whatever other peers announce.
-    private static let edgesMax = 65_536
+    static let edgesMax = 65_536
 
     private let state = Lock(State())
     private let cluster: Cluster
     private let caches: CacheRegistry
+    package let announcers = DependencyAnnouncers()
+    /// Tells the other peers the inputs of the cache with this name.
+    private let announce: @Sendable (String) -> Void
 
-    init(cluster: Cluster, caches: CacheRegistry) {
+    init(cluster: Cluster, caches: CacheRegistry, announce: @escaping @Sendable (String) -> Void) {
         self.cluster = cluster
         self.caches = caches
+        self.announce = announce
     }
 
     func node(_ name: String) -> Node {
@@ -94,6 +100,47 @@ package final class DependencyGraph: Sendable {
         markCycles(through: name)
         removeValuesDerivedBeforeChanges(in: name, from: added, hadInputs: hadInputs)
         return true
+    }
+
+    /// Adds a dependency that `dependsOn` lacks. Call this before the read, so that every later change to the input sees the dependency.
+    /// - Returns: `false` if the dependent cache already has as many inputs as an announcement can hold.
+    func addUnlistedInput(_ input: String, of dependent: CacheDescriptor) -> Bool {
+        let countMax = WireCache.inputsMax - dependent.options.inputNames.count
+        let isKnown = node(dependent.name).unlistedInputs.withLock { names in
+            if !names.contains(input), names.count < countMax {
+                // Other loads must not see the name before the graph has the dependency.
+                add(dependent.name, dependsOn: [input])
+                names.append(input)
+            }
+            return names.contains(input)
+        }
+        if isKnown {
+            announce(dependent.name)
+        }
+        return isKnown
+    }
+
+    /// Removes the values that were built through a dependency of which a new peer would not be told. Called every 100 ms.
+    func tick() {
+        guard !announcers.isEmpty, !cluster.isObserver, cluster.lifecycle.hasJoined else { return }
+        for dependency in announcers.unannounced(among: presentPeers) {
+            let dependent = caches[dependency.dependent]
+            if let dependent, inputsToAnnounce(of: dependent.descriptor).contains(dependency.input) {
+                continue
+            }
+            announcers.forget(dependency)
+            if let dependent, let input = caches[dependency.input] {
+                let tags: [HashedTag] = [.input(input.descriptor)]
+                dependent.derivedValues.startRemovingOwnValues(tagged: tags, thenDerivedValuesTagged: tags)
+            }
+        }
+    }
+
+    /// The members that hold slots, and all connected processes.
+    private var presentPeers: Set<PeerID> {
+        let members = cluster.routing.view?.members.filter(\.status.isPlaced) ?? []
+        let connections = cluster.directory.all() + cluster.directory.observers()
+        return Set(members.map(\.record.id) + connections.map(\.peer))
     }
 
     /// Forgets a retired cache, whose values and derived values have been removed.
@@ -156,7 +203,13 @@ package final class DependencyGraph: Sendable {
 
     /// Returns the inputs of a cache that this process has registered, each in the version that this process reads.
     package func ownInputs(of cache: CacheDescriptor) -> [String] {
-        cache.options.inputNames.map(caches.ownVersion)
+        let listed = cache.options.inputNames.map(caches.ownVersion)
+        return listed + node(cache.name).unlistedInputs.withLock { $0 }
+    }
+
+    /// Returns the inputs that this peer passes on to other members.
+    package func inputsToAnnounce(of cache: CacheDescriptor) -> [String] {
+        cache.types.isHosted ? announcedInputs(of: cache.name) : ownInputs(of: cache)
     }
 
     /// Returns every input that any peer has declared for a cache.

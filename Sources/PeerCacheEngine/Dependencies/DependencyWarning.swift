@@ -1,6 +1,5 @@
 /// A problem with the way in which a cache's builds read other caches. Each peer logs it once per cache.
 enum DependencyWarning: Hashable, Sendable {
-    case unlistedInput(name: String)
     case noRecordedInputs
     case unreadInput(name: String)
     case tooManyBatchInputs
@@ -8,11 +7,6 @@ enum DependencyWarning: Hashable, Sendable {
 
     var message: Logger.Message {
         switch self {
-        case .unlistedInput(let name):
-            """
-            A loader read cache "\(name)", whose changes will not invalidate the loaded value; add that cache to `dependsOn`, \
-            unless you rely on a TTL or on your own invalidations
-            """
         case .noRecordedInputs:
             """
             A loader made no recorded read of a cache in `dependsOn`, so any change to those caches invalidates its value; \

@@ -51,7 +51,6 @@ package final class InputRecorder: Sendable {
     }
 
     private let state = Lock(State())
-    let inputNames: [String]
     package let renewal: InputRenewal?
     /// Whether a load without recorded reads is assumed to have lost its context.
     private let expectsReads: Bool
@@ -62,8 +61,7 @@ package final class InputRecorder: Sendable {
     /// room for three tags per key.
     package static let batchKeysMax = 60
 
-    init(inputNames: [String], renewal: InputRenewal?, expectsReads: Bool, start: ClockReading) {
-        self.inputNames = inputNames
+    init(renewal: InputRenewal?, expectsReads: Bool, start: ClockReading) {
         self.renewal = renewal
         self.expectsReads = expectsReads
         self.start = start
@@ -71,7 +69,7 @@ package final class InputRecorder: Sendable {
 
     /// Returns an empty recorder for a batch loader's call. Its reads are then added to the recorder of each key with ``merge(_:)``.
     package func makeSibling() -> InputRecorder {
-        InputRecorder(inputNames: inputNames, renewal: renewal, expectsReads: expectsReads, start: start)
+        InputRecorder(renewal: renewal, expectsReads: expectsReads, start: start)
     }
 
     package func merge(_ other: InputRecorder) {
@@ -111,6 +109,11 @@ package final class InputRecorder: Sendable {
             state.unfinishedReads += 1
             state.cacheNames.insert(tracker.cache.baseName)
         }
+    }
+
+    /// Keeps the value from being stored, because changes to one of the caches that it was built from would not remove it.
+    func recordUnknownInput() {
+        state.withLock { $0.unfinishedReads += 1 }
     }
 
     package func endRead() {
@@ -203,9 +206,10 @@ package final class InputRecorder: Sendable {
     /// Adds the recorded inputs to the result of a load in the dependent cache.
     /// - Parameter old: The previous value, if the loader has received it.
     package func apply(to result: inout ErasedLoader.Result, of key: HashedKey, in tracker: InputTracker, old: FoundValue?) {
+        guard tracker.dependencyNode.hasInputs else { return }
         var inputs = state.withLock(\.self)
         if expectsReads, !inputs.cacheNames.isEmpty {
-            for name in tracker.dependencyNode.unreadInputs.recordBuild(reading: inputs.cacheNames, of: inputNames) {
+            for name in tracker.dependencyNode.unreadInputs.recordBuild(reading: inputs.cacheNames, of: tracker.cache.options.inputNames) {
                 tracker.warnOnce(.unreadInput(name: name))
             }
         }

@@ -4,13 +4,15 @@
 package final class InputTracker: Sendable {
     let cluster: Cluster
     let cache: CacheDescriptor
+    private let dependencies: DependencyGraph
     package let dependencyNode: DependencyGraph.Node
     let entries: CacheEntries
 
-    init(cluster: Cluster, cache: CacheDescriptor, dependencyNode: DependencyGraph.Node, entries: CacheEntries) {
+    init(cluster: Cluster, cache: CacheDescriptor, dependencies: DependencyGraph, entries: CacheEntries) {
         self.cluster = cluster
         self.cache = cache
-        self.dependencyNode = dependencyNode
+        self.dependencies = dependencies
+        dependencyNode = dependencies.node(cache.name)
         self.entries = entries
     }
 
@@ -26,7 +28,7 @@ package final class InputTracker: Sendable {
         case .tooLarge, .notServing:
             nil
         case .refused:
-            throw EngineError(.overloaded, "Cache \"\(cache.name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
+            throw TooManyLoads.error(in: cache)
         case .failed(let error as RemoteLoaderError):
             throw EngineError(.loadFailed, "The loader of cache \"\(cache.name)\" threw on another peer: \(error)")
         case .failed(let error):
@@ -58,37 +60,46 @@ package final class InputTracker: Sendable {
         cluster.logger.warning(warning.message, metadata: [LogKey.cache.rawValue: "\(cache.name)"])
     }
 
-    /// Warns if the current task is loading a value of a cache that could list this cache in `dependsOn`, but does not.
-    package func warnIfUnlistedInput() {
-        guard let dependent = LoadContext.current?.tracker, dependent.cache.name != cache.name, !dependent.cache.isStrict else { return }
-        guard !dependent.cache.options.inputNames.contains(cache.baseName) else { return }
-        // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, which cannot be listed either.
-        guard !dependencyNode.isInternal.load(ordering: .relaxed), !cache.isUntyped else { return }
-        dependent.warnOnce(.unlistedInput(name: cache.baseName))
+    /// Makes this cache an input of the cache whose value the current task is loading, if it is not one yet. Call this before a read.
+    package func becomeInputOfCurrentLoad() {
+        guard let context = LoadContext.current, let recorder = context.inputs, let dependent = context.tracker else { return }
+        guard !dependent.hasInput(cache), mayBecomeInput(of: dependent) else { return }
+        if !dependencies.addUnlistedInput(cache.name, of: dependent.cache) {
+            recorder.recordUnknownInput()
+        }
     }
 
-    /// Returns a recorder for a load of this cache, or `nil` if the cache has no inputs.
+    private func mayBecomeInput(of dependent: InputTracker) -> Bool {
+        guard dependent.dependencies === dependencies, dependent.cache.baseName != cache.baseName else { return false }
+        // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, whose reads can bypass the recorder.
+        return cache.failure == nil && !cache.isUntyped && !dependencyNode.isInternal.load(ordering: .relaxed)
+    }
+
+    private func hasInput(_ input: CacheDescriptor) -> Bool {
+        cache.options.inputNames.contains(input.baseName) || dependencyNode.unlistedInputs.withLock { $0.contains(input.name) }
+    }
+
+    /// Returns a recorder for a load of this cache, or `nil` if the cache is strict and therefore cannot have inputs.
     /// - Parameters:
     ///   - expectsReads: Whether a load without recorded reads is assumed to have lost its context. That does not hold for a response
-    ///     cache, whose handlers often read no input.
+    ///     cache, whose handlers often read no input, or if `dependsOn` is empty.
     ///   - renewal: Selects the inputs that are reloaded first.
     package func makeInputRecorder(expectsReads: Bool = true, renewal: InputRenewal? = nil) -> InputRecorder? {
-        guard dependencyNode.hasInputs, !cache.options.inputNames.isEmpty else { return nil }
-        return InputRecorder(inputNames: cache.options.inputNames, renewal: renewal, expectsReads: expectsReads, start: cluster.now.clock)
+        guard cache.options.quorumSizes == nil else { return nil }
+        let expectsReads = expectsReads && !cache.options.inputNames.isEmpty
+        return InputRecorder(renewal: renewal, expectsReads: expectsReads, start: cluster.now.clock)
     }
 
     /// The recorder of the current task's load, if this cache is one of that load's inputs.
     package var activeRecorder: InputRecorder? {
-        guard dependencyNode.hasDependents, let recorder = LoadContext.current?.inputs else { return nil }
-        return recorder.inputNames.contains(cache.baseName) ? recorder : nil
+        guard dependencyNode.hasDependents, let context = LoadContext.current, let dependent = context.tracker else { return nil }
+        return dependent.hasInput(cache) ? context.inputs : nil
     }
 
     /// Tells the active recorder that a read of this cache begins. If the read succeeds, the caller must end it on the returned recorder.
     package func beginRecordedRead() -> InputRecorder? {
-        guard let recorder = activeRecorder else {
-            warnIfUnlistedInput()
-            return nil
-        }
+        becomeInputOfCurrentLoad()
+        guard let recorder = activeRecorder else { return nil }
         recorder.beginRead(of: self)
         return recorder
     }

@@ -17,9 +17,7 @@ package final class FallbackLoader: Sendable {
     private let inputs: InputTracker
     private let fences: InvalidationFences
     private let sourceLoader: SourceLoader
-    /// The stamps of this process's latest writes, by key hash. Keys can collide, which only costs a load.
-    private let writeStamps = Lock([Stamp](repeating: .zero, count: FallbackLoader.writeStampCount))
-    private static let writeStampCount = 256
+    private let writeStamps: WriteStamps
 
     init(services: PeerServices, local: LocalLayer, fallbackLoads: SingleFlight, sourceLoader: SourceLoader) {
         cluster = local.cluster
@@ -32,6 +30,7 @@ package final class FallbackLoader: Sendable {
         inputs = local.inputs
         fences = local.fences
         self.sourceLoader = sourceLoader
+        writeStamps = services.writeStamps
     }
 
     /// Loads a key whose owner is sick. The result is shared locally but not stored, because the owner may have a newer value.
@@ -65,13 +64,7 @@ package final class FallbackLoader: Sendable {
     /// Keeps later reads in this process from sharing a local load that began before this write.
     func noteWrite(of key: HashedKey, at stamp: Stamp) {
         guard fallbackLoads.count > 0 else { return }
-        let index = Self.writeStampIndex(of: key)
-        let fence = cluster.makeStamp(above: stamp)
-        writeStamps.withLock { $0[index] = max($0[index], fence) }
-    }
-
-    private static func writeStampIndex(of key: HashedKey) -> Int {
-        Int(key.hash % UInt64(writeStampCount))
+        writeStamps.record(cluster.makeStamp(above: stamp), for: key)
     }
 
     /// Grants one of the key's local callers a lease, and gives the others the result of its closure.
@@ -80,6 +73,8 @@ package final class FallbackLoader: Sendable {
         let loadKey = LoadKey(bytes: key.bytes, scope: .localCallers, hash: key.hash)
         var miss = localMiss(of: key, loadKey) { await self.waitForLeaseHolder(of: key, stamp: $0) }
         miss.runner = LoadRunner(.closure, on: .local)
+        // This load only waits for a closure, which counts as a loader by itself.
+        miss.tasks = cluster.tasks
 
         switch try inputs.readOutcome(of: await fallbackLoads.load(miss)) {
         case .lease(let lease):
@@ -127,7 +122,7 @@ package final class FallbackLoader: Sendable {
         freshness: ReadIntent.Freshness = .configured,
         load: @escaping @Sendable (Stamp) async -> LoadResult
     ) -> SingleFlight.Miss {
-        let writeStamp = writeStamps.withLock { $0[Self.writeStampIndex(of: key)] }
+        let writeStamp = writeStamps.latest(for: key)
         let keyFence = max(pendingRemovals.recent.loadFence(for: cache.fenceID(key.hash)), store.clearWatermark(cache.index))
         let makeMiss = { @Sendable [self] (tagFence: Stamp) in
             let fence = max(keyFence, tagFence)

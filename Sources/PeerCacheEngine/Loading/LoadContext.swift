@@ -9,7 +9,7 @@ package final class LoadContext: Sendable {
     package let batcher: ObjectIdentifier?
     /// The results of the private loads that were run for this batch loader. It is `nil` for other loaders. See ``PrivateLoads``.
     package let privateLoads: PrivateLoads?
-    /// Records the reads of a dependent cache's loader. It is `nil` for other loaders.
+    /// Records the loader's reads of other caches. It is `nil` if the loaded value cannot have inputs.
     package let inputs: InputRecorder?
     /// The tracker of the cache whose value is being loaded. It is `nil` for audits and for `Everywhere` values.
     package let tracker: InputTracker?

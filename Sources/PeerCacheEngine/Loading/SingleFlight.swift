@@ -20,6 +20,8 @@ package final class SingleFlight: WaitQueue {
         var startsAsRefresh = false
         var withholdsOldValue = false
         var runner = LoadRunner.ownLoader
+        /// Runs ``load`` in place of the usual owner of tasks, whose limit then does not apply.
+        var tasks: TaskOwner?
         /// Finds or loads the value, and stores it. For a key that this peer owns, this calls the ``MissResolver``.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
         var retryIfStale: Retry?
@@ -45,13 +47,18 @@ package final class SingleFlight: WaitQueue {
         var isCancelled = false
     }
 
+    struct LoadTask {
+        let owner: TaskOwner
+        let id: UInt64
+    }
+
     struct State {
         var coalescer: LoadCoalescer
         var waiting: [WaiterID: Waiting] = [:]
         /// The loads that wait for a lease holder's outcome, by the stamp of their lease.
         var suspended: [Stamp: SuspendedLoad] = [:]
-        /// The ID of each running load's task, by the stamp of its lease.
-        var tasks: [Stamp: UInt64] = [:]
+        /// Each running load's task, by the stamp of its lease.
+        var tasks: [Stamp: LoadTask] = [:]
         /// The last waiter ID. Waiter IDs also serve as lease numbers. The IDs start at the current time, because a caller may still hold a
         /// lease from before the cache was re-registered. That lease's number must not be reused.
         var lastWaiterID = WaiterID(ClusterClock.monotonicNow.nanoseconds)
@@ -313,17 +320,19 @@ package final class SingleFlight: WaitQueue {
 
     private func start(_ lease: Stamp, _ miss: Miss) {
         let load = miss.load
+        let tasks = miss.tasks ?? tasks
         // Start the task under the lock. `finished` takes the same lock, so it cannot run before the task is in `state.tasks`.
         func startTask() -> Bool {
             state.withLock { state in
-                state.tasks[lease] = tasks.start(on: threads?.executor) {
+                let id = tasks.start(on: threads?.executor) {
                     var result = await load(lease)
-                    if case .failed(is CancellationError) = result, self.tasks.isStopped {
+                    if case .failed(is CancellationError) = result, tasks.isStopped {
                         result = .failed(Self.stopped)
                     }
                     self.finished(lease, result)
                 }
-                return state.tasks[lease] != nil
+                state.tasks[lease] = id.map { LoadTask(owner: tasks, id: $0) }
+                return id != nil
             }
         }
         // A refresh must not delay the hit that has caused it.
@@ -395,7 +404,7 @@ package final class SingleFlight: WaitQueue {
     /// Cancels a load's task.
     func cancel(_ lease: Stamp) {
         if let task = state.withLock({ $0.tasks.removeValue(forKey: lease) }) {
-            tasks.cancel(task)
+            task.owner.cancel(task.id)
         }
     }
 
@@ -425,6 +434,7 @@ extension SingleFlight.Miss {
         return { stamp, tags in
             guard var newer = isHeldBack ? renew?() : retryIfStale?(stamp, tags) else { return nil }
             newer.runner = runner
+            newer.tasks = tasks
             newer.continuesWithoutWaiters = continuesWithoutWaiters
             if isHeldBack {
                 // Changes after the waiter's arrival do not concern it.

@@ -210,6 +210,19 @@ package final class SourceLoader: Sendable {
         statistics.recordIfUncached(result)
     }
 
+    /// Counts a `getOrLoad` closure as a running loader, and returns its start. Throws if `limits.loadsMax` loaders are running.
+    package func beginClosure() throws -> MonotonicTime {
+        guard loads.loaders.reserve() else {
+            throw TooManyLoads.error(in: cache)
+        }
+        return statistics.beginLoad()
+    }
+
+    package func endClosure(since startedAt: MonotonicTime) {
+        statistics.endLoad(since: startedAt)
+        loads.loaders.endReservation()
+    }
+
     /// Calls the cache's loader in the current task, and records its inputs.
     /// - Parameter depth: The loader's ``LoadContext/depth``.
     func run(

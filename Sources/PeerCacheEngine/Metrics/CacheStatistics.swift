@@ -11,7 +11,7 @@ package final class CacheStatistics: Sendable {
     package let counters: StripedCounters<CacheCounter>
     /// Counts failed operations by error code. See ``recordFailure(_:)``.
     package let errors: StripedCounters<ErrorKind>
-    package let history = ReadHistory()
+    package let history: ReadHistory
     /// The number of reads that returned a miss because no replica of the key responded.
     package let unansweredReads = Atomic(0)
     private let decodeFailureLog = DecodeFailureLog()
@@ -20,6 +20,7 @@ package final class CacheStatistics: Sendable {
         cluster: Cluster,
         cache: CacheDescriptor,
         hotKeys: HotKeys,
+        history: ReadHistory,
         lostSlots: LostSlotTracker,
         metrics: CacheMetrics,
         auditSampler: AuditSampler?,
@@ -28,6 +29,7 @@ package final class CacheStatistics: Sendable {
         self.cluster = cluster
         self.cache = cache
         self.hotKeys = hotKeys
+        self.history = history
         self.lostSlots = lostSlots
         self.metrics = metrics
         self.auditSampler = auditSampler
@@ -91,12 +93,12 @@ package final class CacheStatistics: Sendable {
     }
 
     /// Counts a call of the loader or of a `getOrLoad` closure, and returns its start.
-    package func beginLoad() -> MonotonicTime {
+    func beginLoad() -> MonotonicTime {
         counters.add(.loads)
         return ClusterClock.monotonicNow
     }
 
-    package func endLoad(since startedAt: MonotonicTime) {
+    func endLoad(since startedAt: MonotonicTime) {
         metrics.loadDuration.record(ClusterClock.monotonicNow - startedAt)
     }
 

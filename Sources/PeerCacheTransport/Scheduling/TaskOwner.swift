@@ -30,7 +30,10 @@ package final class TaskOwner: Sendable {
     private struct State {
         var tasks: [UInt64: Task<Void, Never>] = [:]
         var lastID: UInt64 = 0
+        var reservedCount = 0
         var isStopped = false
+
+        var count: Int { tasks.count + reservedCount }
     }
 
     private let state = Lock(State())
@@ -52,7 +55,7 @@ package final class TaskOwner: Sendable {
         #endif
         let executor = executor ?? (threads == .library ? LibraryExecutor.current : nil)
         return state.withLock { state in
-            guard !state.isStopped, state.tasks.count < countMax else { return nil }
+            guard !state.isStopped, state.count < countMax else { return nil }
             state.lastID += 1
             let id = state.lastID
             // The task needs this lock to remove itself from `tasks`, so the removal cannot happen before the insertion.
@@ -68,6 +71,19 @@ package final class TaskOwner: Sendable {
         }
     }
 
+    /// Counts work that runs in its caller's task towards the limit, until ``endReservation()``. Returns `false` if the limit is reached.
+    package func reserve() -> Bool {
+        state.withLock { state in
+            guard state.count < countMax else { return false }
+            state.reservedCount += 1
+            return true
+        }
+    }
+
+    package func endReservation() {
+        state.withLock { $0.reservedCount -= 1 }
+    }
+
     package func cancel(_ id: UInt64) {
         let task = state.withLock { $0.tasks[id] }
         task?.cancel()
@@ -75,7 +91,7 @@ package final class TaskOwner: Sendable {
 
     package var isStopped: Bool { state.withLock { $0.isStopped } }
 
-    package var count: Int { state.withLock { $0.tasks.count } }
+    package var count: Int { state.withLock { $0.count } }
 
     /// Cancels all tasks without waiting for them.
     package func stop() {

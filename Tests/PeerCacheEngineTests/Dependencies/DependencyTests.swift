@@ -590,7 +590,7 @@ import PeerCacheTestTraits
             _ = try await lists.getOrLoad(1) { try await products[0].get(1) }
             try await eventually("the list's cache is hosted") { cluster.peers[1].engine.caches["lists"] != nil }
             // This graph stands for a peer that has written a product and receives the announcement only afterwards.
-            let late = DependencyGraph(cluster: cluster.peers[1].cluster, caches: cluster.peers[1].engine.caches)
+            let late = DependencyGraph(cluster: cluster.peers[1].cluster, caches: cluster.peers[1].engine.caches) { _ in }
             #expect(!late.node("products").noteChange())
             #expect(try await lists.getIfPresent(1) == "old")
             late.add("lists", dependsOn: ["products"])
@@ -601,7 +601,7 @@ import PeerCacheTestTraits
     @Test func changesMadeBeforeAnIndirectDependencyIsKnownAreNotMissed() async throws {
         try await withShops { cluster, shops in
             try await shops[0].pages.expect(1, "[(old)]")
-            let late = DependencyGraph(cluster: cluster.peers[1].cluster, caches: cluster.peers[1].engine.caches)
+            let late = DependencyGraph(cluster: cluster.peers[1].cluster, caches: cluster.peers[1].engine.caches) { _ in }
             late.add("fragments", dependsOn: ["products"])
             #expect(late.node("products").noteChange())
             #expect(try await shops[0].pages.getIfPresent(1) == "[(old)]")

@@ -1,6 +1,7 @@
 import Logging
 import NIOCore
 import PeerCacheCore
+import PeerCacheEngine
 import PeerCacheTestTraits
 import PeerCacheTesting
 import PeerCacheTransport
@@ -120,7 +121,7 @@ import Testing
         }
     }
 
-    @Test func readOfACacheThatCannotBeListedLogsNoWarning() async throws {
+    @Test func storesDoNotBecomeInputs() async throws {
         try await withProducts { peer, products in
             let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(60)))
             let values = CodableStore(peer)
@@ -130,44 +131,7 @@ import Testing
                 return try await products.get(id)
             }
             try await pages.expect(0, "product")
-            #expect(warnings("A loader read cache") == 1)
-            #expect(warnings("read cache \"products\"") == 1)
-        }
-    }
-
-    enum Build: CaseIterable {
-        case loader
-        case batchLoader
-        case closure
-    }
-
-    @Test(arguments: Build.allCases, [false, true]) func readOfAnUnlistedCacheLogsOneWarning(build: Build, listsProducts: Bool) async throws
-    {
-        try await withProducts { peer, products in
-            let ratings = peer.cache("ratings", key: Int.self, value: String.self, options: .reloadable())
-            let options = listsProducts ? CacheOptions.reloadable().with(dependsOn: [products]) : CacheOptions.reloadable()
-            let render = { @Sendable (id: Int) async throws -> String? in
-                _ = try await ratings.get(id)
-                return try await products.get(id)
-            }
-            let pages: Strings
-            if build == .batchLoader {
-                pages = peer.cache("pages", key: Int.self, value: String.self, codec: .utf8, options: options, batch: 1) { ids in
-                    let page = try await render(ids[0])
-                    return [ids[0]: Loaded(page)]
-                }
-            } else {
-                pages = peer.cache("pages", key: Int.self, value: String.self, options: options) { try await render($0) }
-            }
-            for id in 0..<3 {
-                if build == .closure {
-                    _ = try await pages.getOrLoad(id) { try await render(id) }
-                } else {
-                    _ = try await pages.get(id)
-                }
-            }
-            #expect(warnings("read cache \"ratings\"") == 1)
-            #expect(warnings("read cache \"products\"") == (listsProducts ? 0 : 1))
+            #expect(peer.engine.dependencies.allInputs(of: pages.untyped.name) == [products.untyped.name])
         }
     }
 }

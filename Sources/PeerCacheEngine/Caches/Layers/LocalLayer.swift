@@ -32,6 +32,7 @@ struct LocalLayer {
             cluster: cluster,
             cache: descriptor,
             hotKeys: services.hotKeys,
+            history: services.readHistory,
             lostSlots: services.lostSlots,
             metrics: definition.metrics,
             auditSampler: auditSampler,
@@ -58,7 +59,7 @@ struct LocalLayer {
         )
 
         hitChecker = NearHitChecker(cluster: cluster, cache: descriptor, entries: entries, statistics: statistics, nearCache: nearCache)
-        inputs = InputTracker(cluster: cluster, cache: descriptor, dependencyNode: dependencyNode, entries: entries)
+        inputs = InputTracker(cluster: cluster, cache: descriptor, dependencies: services.dependencies, entries: entries)
         fences = InvalidationFences(
             cluster: cluster,
             cache: descriptor,
