@@ -33,6 +33,7 @@ extension CachePeer {
         file: String = #fileID,
         line: Int = #line
     ) -> Cache<Key, Value> {
+        let codec = reportingLostProperties(codec, of: name)
         let erased: ErasedLoader? = loader.map { loader in
             ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: false) { key, _ in Loaded(try await loader(key)) }
         }
@@ -52,6 +53,7 @@ extension CachePeer {
         file: String = #fileID,
         line: Int = #line
     ) -> Cache<Key, Value> {
+        let codec = reportingLostProperties(codec, of: name)
         let erased = ErasedLoader(tagNames(name), codec, receivesOldValue: true, returnsLoaded: true, loader)
         return register(name, codec, options, erased, callSite: "\(file):\(line)")
     }
@@ -80,6 +82,7 @@ extension CachePeer {
         file: String = #fileID,
         line: Int = #line
     ) -> Cache<Key, Value> {
+        let codec = reportingLostProperties(codec, of: name)
         let countMax = max(1, min(batch, Self.batchKeysMax))
         let batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
         var erased = ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: true) { key, _ in
@@ -106,13 +109,16 @@ extension CachePeer {
         let options = options ?? (loader == nil ? .lookup : .defaultWithLoader)
         var loader = loader
         loader?.callSite = callSite
-        let types = CacheTypes(
+        var types = CacheTypes(
             key: TypeName.qualified(Key.self),
             value: TypeName.qualified(Value.self),
             codec: codec.name,
             isVersioned: codec.isVersioned,
             local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)]
         )
+        let schema = TypeSchema.of(Value.self)
+        types.fields = schema.definitions
+        types.fieldsDigest = schema.digest
         let untyped = registerOwnVersion(of: name, options: options, types: types, loader: loader)
         if untyped.descriptor.failure == nil {
             keyTypes.withLock { $0[name] = Key.self }

@@ -32,9 +32,11 @@ public final class CachePeer: Service, Sendable {
     let registration = Lock(())
     /// The key type of each cache that the application has registered, by the cache's name.
     package let keyTypes = Lock<[String: any CacheKey.Type]>([:])
-    let fieldWatch = FieldWatch()
+    let releaseWatch: ReleaseWatch
     /// Each refused name is logged only once, because an application may register it for every request.
     let refusalLog = LogThrottle<String>()
+    /// A property that a codec loses is likewise logged once for each name.
+    let lostPropertyLog = LogThrottle<String>()
     let refusedLoads = Lock(RefusedLoads())
     let makePeerID: @Sendable () -> PeerID
 
@@ -117,6 +119,7 @@ public final class CachePeer: Service, Sendable {
         let replicatesToRegions = !cluster.isObserver && !links.isEmpty
         regions = replicatesToRegions ? Regions(links, cluster: cluster, caches: caches) : nil
         everywhereValues = EverywhereValues(callers: callers)
+        releaseWatch = ReleaseWatch(engine)
         metrics = PeerMetrics(configuration, cluster: cluster, hotKeys: engine.hotKeys)
 
         identity = Lock(Self.identity(validated.transport, cluster, engine.makeRequestHandler(), eventBroadcast))
@@ -134,7 +137,7 @@ public final class CachePeer: Service, Sendable {
             caches: caches,
             links: engine.links,
             dependencies: engine.dependencies,
-            fieldWatch: fieldWatch,
+            releaseWatch: releaseWatch,
             isObserver: cluster.isObserver,
             storeBytes: store.memory.limit
         ) { [weak self] name, options, types in
@@ -149,6 +152,7 @@ public final class CachePeer: Service, Sendable {
         let plugins: [(any Plugin)?] = [
             hosting,
             retirement,
+            releaseWatch,
             carrier,
             voters,
             VoterServer(voters: voters, callers: callers, hashKey: hashKey),

@@ -2787,7 +2787,7 @@ const ProtobufCMessageDescriptor peercache__caches__descriptor =
   (ProtobufCMessageInit) peercache__caches__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[24] =
+static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[27] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -3077,20 +3077,56 @@ static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[24] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    104,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, ttl_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    105,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, fields_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    NULL, /* CODE_SIZE */
+    106,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Peercache__Cache, has_no_values),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__cache__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 8 },
   { 90, 10 },
-  { 0, 24 }
+  { 0, 27 }
 };
 const ProtobufCMessageDescriptor peercache__cache__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Cache),
-  24,
+  27,
   peercache__cache__field_descriptors,
   NULL, /* CODE_SIZE */
   3,  peercache__cache__number_ranges,

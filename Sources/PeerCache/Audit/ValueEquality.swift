@@ -67,5 +67,5 @@ extension Equatable {
 }
 
 extension Mirror {
-    fileprivate var allChildren: [Child] { Array(children) + (superclassMirror?.allChildren ?? []) }
+    var allChildren: [Child] { Array(children) + (superclassMirror?.allChildren ?? []) }
 }

@@ -31,7 +31,7 @@ extension CachePeer {
         for member in health.sickMembers.keys {
             observations[.peer(member)] = .sickPeer(health[member], address: address(of: member))
         }
-        observations[.valueFields] = .differingFields(in: fieldWatch.differingCaches(in: engine.caches), address: address(of: cluster.me))
+        observations[.valueFields] = .differingFields(in: releaseWatch.cachesWithOtherFields, address: address(of: cluster.me))
         // An observer owns no keys, so it has neither a lease nor takeovers.
         guard !isObserver else { return observations }
 

@@ -32,7 +32,7 @@ enum ConditionLog {
         case .tier:
             nil
         case .valueFields:
-            "Another release defines a cache's values with different fields, so reads may return its values; change the cache's `version`"
+            "Two running releases share values with different fields; finish the deploy, or give the cache a new `version`"
         case .loads:
             "Peer has failing or slow loads while other peers' loads succeed; check its database connection, pool and release"
         }
@@ -53,7 +53,7 @@ enum ConditionLog {
         case .tier:
             nil
         case .valueFields:
-            "The cached values of the release with different fields are gone"
+            "The release with different fields has stopped"
         case .loads:
             "Peer's loads no longer differ from those of other peers"
         }

@@ -1,14 +1,6 @@
 internal import PeerCacheEngine
 
-/// Computes a fingerprint of a value's stored properties, including nested ones.
-///
-/// Suppose that a deploy adds an optional property. New instances can still decode values from old instances, but the property is nil. To
-/// detect this, the instance that loads an ``Everywhere`` value sends a fingerprint with it, and the receiver computes its own. Both use
-/// the decoded value, so the fingerprints differ only if the two instances define the type differently.
-///
-/// A cache's instances see different values, so they compare the fingerprint of each type instead (``FieldWatch``).
-///
-/// Instances that run different versions of PeerCache compare their fingerprints, so the result for a given value must never change.
+/// Finds the definitions of the structures and classes in a value, including those that ``TypeSchema`` cannot reach from its type.
 struct ValueSchema {
     /// How much a visit has revealed about a value's type.
     private enum Coverage {
@@ -18,28 +10,16 @@ struct ValueSchema {
         case partial
     }
 
-    /// The hashes of the properties seen so far, each in the form "Type.property".
-    private var properties: Set<UInt64> = []
-    /// The same properties, by their types.
     private var definitions: [TypeFields] = []
     /// The types whose properties, including nested ones, have all been seen. Skipping further values of them keeps large arrays cheap.
     private var exhaustedTypes: Set<ObjectIdentifier> = []
-    /// The types whose properties are in `properties`.
+    /// The types whose properties have been recorded.
     private var recordedTypes: Set<ObjectIdentifier> = []
     /// The visited objects. They are retained so that their addresses are not reused. A mirror may create objects that are only temporary.
     private var objects: [ObjectIdentifier: AnyObject] = [:]
 
     /// Properties that are nested more deeply than this are ignored, which bounds the recursion.
     private static let depthMax = 64
-    /// Foundation's types are skipped, because their internal properties are not encoded and differ between toolchains.
-    private static let opaqueModules: [Substring] = ["Foundation", "FoundationEssentials"]
-
-    /// Returns zero if the value has no properties, as for a number or a dictionary of strings.
-    static func fingerprint(of value: Any) -> UInt64 {
-        var schema = ValueSchema()
-        schema.visit(value, depth: 0)
-        return schema.properties.reduce(0, &+)
-    }
 
     /// Returns the definitions of the structures and classes in a value.
     static func definitions(in value: Any) -> [TypeFields] {
@@ -104,7 +84,7 @@ struct ValueSchema {
     private mutating func visitProperties(of mirror: Mirror, depth: Int) -> Coverage {
         let isNewType = recordedTypes.insert(ObjectIdentifier(mirror.subjectType)).inserted
         if isNewType {
-            guard !Self.isOpaque(mirror.subjectType) else { return .exhausted }
+            guard !TypeSchema.isOpaque(mirror.subjectType) else { return .exhausted }
             recordPropertyNames(of: mirror)
         }
         return visitChildren(of: mirror, depth: depth)
@@ -124,21 +104,7 @@ struct ValueSchema {
     }
 
     private mutating func recordPropertyNames(of mirror: Mirror) {
-        let labels = mirror.children.compactMap(\.label)
-        let isDictionaryElement = mirror.displayStyle == .tuple && labels == ["key", "value"]
-        guard !isDictionaryElement else { return }
-        for label in labels {
-            properties.insert(publicHash("\(mirror.subjectType).\(label)"))
-        }
-        let name = TypeName.qualified(mirror.subjectType)
-        // A buffer's properties change with SwiftNIO, and are not encoded.
-        guard mirror.displayStyle == .struct || mirror.displayStyle == .class, !name.hasPrefix("NIOCore.") else { return }
-        definitions.append(TypeFields(type: publicHash(name), properties: publicHash(labels.sorted().joined(separator: ","))))
-    }
-
-    /// Whether the type belongs to one of the `opaqueModules`.
-    private static func isOpaque(_ type: Any.Type) -> Bool {
-        let module = String(reflecting: type).prefix { $0 != "." }
-        return opaqueModules.contains(module)
+        guard mirror.displayStyle == .struct || mirror.displayStyle == .class else { return }
+        definitions.append(TypeFields(of: mirror.subjectType, propertyNames: mirror.children.compactMap(\.label)))
     }
 }

@@ -41,7 +41,7 @@ extension ClusterStatus {
         return .wrong(
             title: "Two releases share values with different fields",
             detail: reasons(in: reports),
-            remedy: "Change the cache's version in the next release, or call invalidateAll() once the old release has stopped."
+            remedy: "Finish the deploy, which empties a reloadable cache. To run both releases for longer, give the cache a new version."
         )
     }
 

@@ -21,6 +21,10 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     package var local: [ObjectIdentifier]
     /// The application's `version` of the cache, with `.build` resolved.
     package var version: String?
+    /// The definitions of the structures and classes that the value type names.
+    package var fields: [TypeFields] = []
+    /// A hash of the names of all their properties.
+    package var fieldsDigest: UInt64 = 0
     private var origin = Origin.typed
 
     package var description: String { isUntyped ? "a store" : "\(key) to \(value) by \(codec)" }

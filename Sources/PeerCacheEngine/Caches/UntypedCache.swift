@@ -86,7 +86,7 @@ package final class UntypedCache: Sendable {
         bulkRemover = localLayer.bulkRemover
         derivedValues = localLayer.derivedValues
         otherVersions = localLayer.otherVersions
-        fields = ValueFields(of: descriptor)
+        fields = ValueFields(of: descriptor, isObserver: cluster.isObserver)
 
         let loaderLayer = LoaderLayer(definition, services: services, local: localLayer)
         replicaWriter = loaderLayer.replicaWriter

@@ -1,9 +1,11 @@
-/// Collects how this process defines the types in a cache's values, from the first values that it decodes.
+/// Holds what this process announces about a cache's values: how it defines their types, and whether there are any such values.
 ///
-/// Swift can list a type's properties only from a value, and a nil or an empty array hides its type. So several values are examined.
+/// Most definitions are known from the value type. Those behind an enum case, a subclass or a protocol are found only in a value, so the
+/// first values that this process decodes are examined too.
 package final class ValueFields: Sendable {
     private struct State {
         var definitions: [TypeFields] = []
+        var mayHaveValues = false
         var isChanged = false
     }
 
@@ -12,14 +14,28 @@ package final class ValueFields: Sendable {
     private static let sampleBytesMax = 16 * 1024
 
     private let remainingSamples: Atomic<Int>
-    private let state = Lock(State())
+    private let state: Lock<State>
 
-    init(of cache: CacheDescriptor) {
-        // Cache-only values cannot take a version, which is the remedy.
-        remainingSamples = Atomic(cache.kind == .cacheOnly ? 0 : Self.sampleCount)
+    init(of cache: CacheDescriptor, isObserver: Bool) {
+        // Cache-only values can neither take a version nor be dropped, so a difference would have no remedy.
+        let isCompared = cache.kind != .cacheOnly
+        remainingSamples = Atomic(isCompared ? Self.sampleCount : 0)
+        let definitions = isCompared ? Array(cache.types.fields.prefix(WireCache.fieldsMax)) : []
+        state = Lock(State(definitions: definitions, mayHaveValues: cache.hasLoader && !isObserver))
     }
 
     package var definitions: [TypeFields] { state.withLock { $0.definitions } }
+
+    /// Whether values may have been stored under this process's definition of the cache, by this process or by another.
+    package var mayHaveValues: Bool { state.withLock { $0.mayHaveValues } }
+
+    func noteValues() {
+        state.withLock { state in
+            guard !state.mayHaveValues else { return }
+            state.mayHaveValues = true
+            state.isChanged = true
+        }
+    }
 
     /// Examines a decoded value if it is one of the first. Later values cost one atomic load.
     package func sample(byteCount: Int, _ examine: () -> [TypeFields]) {
@@ -35,7 +51,7 @@ package final class ValueFields: Sendable {
         }
     }
 
-    /// Returns whether there are new definitions since the last call.
+    /// Returns whether there is anything new to announce since the last call.
     package func takeChange() -> Bool {
         state.withLock { exchange(&$0.isChanged, with: false) }
     }

@@ -19,8 +19,10 @@ package struct WireCache: Hashable, Sendable {
     /// The UTF-8 names of the caches that this one depends on.
     package var inputs: [[UInt8]] = []
     package var hostOptions: HostOptions
-    /// The definitions of the types that the sender has seen in the cache's values.
+    /// The sender's definitions of the types in the cache's values.
     package var fields: [TypeFields] = []
+    /// Whether values may have been stored under the sender's definition of the cache. It is false for a process that only invalidates.
+    package var mayHaveValues = true
     /// Whether the cache is a version, or the sender knows a version of it.
     package var hasVersions = false
 
@@ -68,6 +70,19 @@ package struct TypeFields: Hashable, Sendable {
     }
 }
 
+/// The parts of a reloadable cache's definition that are fixed in a value once it is stored.
+package struct ValueFormat: Hashable, Sendable {
+    /// A hash of the names of all properties in the value type.
+    package let fieldsDigest: UInt64
+    /// The cache's `ttl`, or the maximum if it has none.
+    package let ttl: TimeToLive
+
+    package init(fieldsDigest: UInt64, ttl: TimeToLive) {
+        self.fieldsDigest = fieldsDigest
+        self.ttl = ttl
+    }
+}
+
 /// The options that restrict where and how long a cache's values are stored.
 package struct HostOptions: Hashable, Sendable {
     package var kind: CacheKind
@@ -85,6 +100,8 @@ package struct HostOptions: Hashable, Sendable {
     package var singleLoadTimeout = TimeToLive.zero
     /// Whether readers keep the values in their near caches under read leases.
     package var usesReadLeases = false
+    /// The format of the values, or `nil` if the cache is not reloadable or the sender does not announce it.
+    package var format: ValueFormat?
 
     package init(kind: CacheKind, bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
         self.kind = kind

@@ -43,6 +43,7 @@ package enum WireCaches {
         message.copies = UInt32(clamping: cache.copies)
         message.quorum_code = cache.quorumSizes?.code ?? 0
         message.has_versions = cache.hasVersions ? 1 : 0
+        message.has_no_values = cache.mayHaveValues ? 0 : 1
         message.acked_by = UInt32(clamping: cache.ackedBy)
         message.near_ms = cache.nearFor.milliseconds
         message.stale_ms = cache.staleFor.milliseconds
@@ -60,6 +61,8 @@ package enum WireCaches {
         message.single_load_timeout_ms = options.singleLoadTimeout.milliseconds
         message.read_leases = options.usesReadLeases ? 1 : 0
         message.stays_in_region = options.staysInRegion ? 1 : 0
+        message.ttl_ms = options.format?.ttl.milliseconds ?? 0
+        message.fields_digest = options.format?.fieldsDigest ?? 0
         return message
     }
 
@@ -87,6 +90,7 @@ package enum WireCaches {
             hostOptions: decodeOptions(message, kind: kind)
         )
         cache.hasVersions = message.has_versions != 0
+        cache.mayHaveValues = message.has_no_values == 0
         let inputs = UnsafeBufferPointer(start: message.inputs, count: message.n_inputs)
         cache.inputs = try inputs.map(WireDecoder.cacheName).map(Array.init)
         let hashes = UnsafeBufferPointer(start: message.fields, count: message.n_fields)
@@ -106,6 +110,9 @@ package enum WireCaches {
         options.failsClosed = message.requires_tier != 0
         options.singleLoadTimeout = TimeToLive(milliseconds: message.single_load_timeout_ms)
         options.usesReadLeases = message.read_leases != 0
+        if message.ttl_ms > 0 {
+            options.format = ValueFormat(fieldsDigest: message.fields_digest, ttl: TimeToLive(milliseconds: message.ttl_ms))
+        }
         return options
     }
 

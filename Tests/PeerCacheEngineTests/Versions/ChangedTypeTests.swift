@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTestTraits
 import PeerCacheTesting
 import PeerCacheTransport
@@ -159,18 +160,16 @@ import Testing
         _ = try await peer.cache(name, key: Int.self, value: [Stop].self, options: options) { _ in [Stop()] }.get(1)
     }
 
-    /// Returns a function that empties the cache.
-    private func readNewStop(on peer: CachePeer, name: String = "stops", options: CacheOptions) async throws -> () async -> Void {
+    private func readNewStop(on peer: CachePeer, name: String = "stops", options: CacheOptions) async throws -> [Int?]? {
         struct Stop: Codable {
             var name = "stop"
             var platform: Int?
         }
         let stops = peer.cache(name, key: Int.self, value: [Stop].self, options: options) { _ in [Stop(platform: 4)] }
-        _ = try await stops.get(1)
-        return { await stops.invalidateAll() }
+        return try await stops.get(1)?.map(\.platform)
     }
 
-    @Test(arguments: [false, true]) func addedFieldIsReportedUnlessTheVersionHasChanged(changesVersion: Bool) async throws {
+    @Test(arguments: [false, true]) func addedFieldIsReportedWhileBothReleasesRun(changesVersion: Bool) async throws {
         let log = RecordedLog()
         try await withTestCluster(3, configure: { $0.logger = log.logger }) { cluster in
             let newPeer = cluster.peers[2]
@@ -179,20 +178,21 @@ import Testing
             }
             try await readOldStop(on: cluster.peers[0], options: .reloadable())
             try await readOldStop(on: cluster.peers[1], options: .reloadable())
-            let invalidateAll = try await readNewStop(on: newPeer, options: .reloadable().with(version: changesVersion ? 2 : nil))
+            let options = CacheOptions.reloadable().with(version: changesVersion ? 2 : nil)
+            _ = try await readNewStop(on: newPeer, options: options)
             try await ClusterClock.sleep(for: .seconds(2))
             let isLogged = log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains("stops") }
             #expect(isLogged == !changesVersion)
 
-            // The old values outlast the old instances.
-            try await cluster.stop(cluster.peers[0])
             try await cluster.stop(cluster.peers[0])
             try await ClusterClock.sleep(for: .seconds(10))
             let detail = await finding()?.detail
             #expect(detail?.contains("stops") == (changesVersion ? nil : true))
 
-            await invalidateAll()
+            try await cluster.stop(cluster.peers[0])
             try await PeerCacheTestSupport.eventually("the finding has cleared") { await finding() == nil }
+            let platforms = try await readNewStop(on: newPeer, options: options)
+            #expect(platforms == [4])
         }
     }
 
@@ -205,6 +205,37 @@ import Testing
                 try await ClusterClock.sleep(for: .seconds(31))
                 #expect(log.lines.contains { $0.hasPrefix("warning") && $0.contains("`version`") && $0.contains(name) })
             }
+        }
+    }
+
+    /// A peer of 0.7.0 announces no format, but only the definitions that it has found in its values.
+    @Test(arguments: [false, true]) func releaseWithoutAFormatIsComparedByItsFields(hasOtherFields: Bool) async throws {
+        try await withTestCluster(2) { cluster in
+            let old = cluster.peers[0]
+            let new = cluster.peers[1]
+            let products = new.cache("products", key: Int.self, value: Product.self) { _ in Product(price: catalog.query()) }
+            try await cluster.waitForCaches(1)
+            _ = try await products.get(1)
+
+            var announced = WireCache(
+                name: Array("products".utf8),
+                type: products.untyped.descriptor.typeFingerprint,
+                copies: 2,
+                ackedBy: 1,
+                nearFor: .zero,
+                staleFor: .zero,
+                isVersioned: false,
+                isRelayed: false,
+                hostOptions: HostOptions(kind: .reloadable)
+            )
+            let otherFields = [TypeFields(of: Product.self, propertyNames: ["cost"])]
+            announced.fields = hasOtherFields ? otherFields : ValueSchema.definitions(in: Product(price: 1))
+            let message = Message(.announceCaches, body: WireCaches.bytes([announced]))
+            _ = await old.cluster.call(new.cluster.me, message, timeout: old.cluster.defaultTimeout)
+            try await cluster.stop(old)
+            try await ClusterClock.sleep(for: .milliseconds(300))
+            _ = try await products.get(1)
+            #expect(catalog.loadCount == (hasOtherFields ? 2 : 1))
         }
     }
 

@@ -25,6 +25,15 @@ import Testing
         return try read(RawProto.bytes(1, cache))
     }
 
+    @Test func formatSurvivesTheRoundTripAndIsUnknownWithoutItsFields() throws {
+        var cache = try readWithoutPreset([Field.copies: 2, Field.ackedBy: 1])
+        #expect(cache.hostOptions.format == nil)
+        #expect(cache.mayHaveValues)
+        cache.hostOptions.format = ValueFormat(fieldsDigest: 7, ttl: .max)
+        cache.mayHaveValues = false
+        #expect(try read(WireCaches.bytes([cache])) == cache)
+    }
+
     @Test func everyKindSurvivesTheRoundTrip() throws {
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         for kind in [CacheKind.reloadable, .cacheOnly, .bestEffort, .strict(sizes)] {

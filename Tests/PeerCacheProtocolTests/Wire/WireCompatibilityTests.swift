@@ -51,7 +51,7 @@ import Testing
         Cache: name 1/15, fingerprint 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, \
         replaces 60/15, inputs 61/15*, memory_max 90/8, has_options 91/12, store_bytes 92/8, bypasses_tier 93/12, stays_in_region 94/12, \
         source_lag_ms 95/8, requires_tier 96/12, shares_tier 97/12, fields 98/9*, quorum_code 99/6, has_versions 100/12, \
-        preset_kind 101/6, single_load_timeout_ms 102/8, read_leases 103/12
+        preset_kind 101/6, single_load_timeout_ms 102/8, read_leases 103/12, ttl_ms 104/8, fields_digest 105/9, has_no_values 106/12
         TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
         NearRenewal: position 1/9, reads 2/16*, wants_read_lease 3/12, interests 4/16*, placement 5/9, checkpoint 6/9, \
         sent_at_ms 7/3, validation 130/16

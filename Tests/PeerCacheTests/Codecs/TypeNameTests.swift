@@ -39,8 +39,9 @@ private struct PrivateRow: Codable {
     }
 
     @Test func schemaOfAPrivateTypeContainsNoAddress() {
-        let expected = publicHash("Page<PrivateRow>.item") &+ publicHash("PrivateRow.number")
-        #expect(ValueSchema.fingerprint(of: Page(item: PrivateRow())) == expected)
+        let expected = TypeFields(type: publicHash("PeerCacheTests.PrivateRow"), properties: publicHash("number"))
+        #expect(ValueSchema.definitions(in: Page(item: PrivateRow())).contains(expected))
+        #expect(TypeSchema.of(Page<PrivateRow>.self).definitions.contains(expected))
     }
 
     @Test func onePeerDistinguishesLocalTypesWithTheSameName() async throws {

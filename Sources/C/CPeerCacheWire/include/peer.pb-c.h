@@ -501,10 +501,13 @@ struct  Peercache__Cache
   uint32_t preset_kind;
   uint64_t single_load_timeout_ms;
   protobuf_c_boolean read_leases;
+  uint64_t ttl_ms;
+  uint64_t fields_digest;
+  protobuf_c_boolean has_no_values;
 };
 #define PEERCACHE__CACHE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__cache__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0, 0, 0 }
 
 
 struct  Peercache__TagRemovals
