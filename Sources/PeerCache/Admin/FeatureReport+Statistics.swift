@@ -12,7 +12,12 @@ extension FeatureReport {
         let dependencies = stats.caches.flatMap { cache in
             cache.declaredInputs.map { Dependency(cache: cache.baseName, input: CacheName.base(of: $0)) }
         }
-        self.init(metrics: metrics, dependencies: dependencies)
+        var everywhere: [String: EverywhereState] = [:]
+        for value in stats.everywhereValues {
+            let ageSeconds: Int? = value.age.map { $0 / .seconds(1) }
+            everywhere[value.name] = EverywhereState(ageSeconds: ageSeconds)
+        }
+        self.init(metrics: metrics, dependencies: dependencies, everywhere: everywhere)
     }
 }
 

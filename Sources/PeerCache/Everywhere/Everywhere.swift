@@ -48,6 +48,19 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// The time since the load of the current ``value`` started, or nil if it is still the initial value. Reading it takes a lock.
     public var age: Duration? { storage.age?.duration }
 
+    /// A stream of the loaded value and of each later change. Use it to rebuild what depends on the value, such as a client.
+    ///
+    /// A refresh that loads the same encoding is not a change. A slow reader skips to the latest value. The stream ends when the reader's
+    /// task is cancelled, its service shuts down, or the peer stops. Each access returns a new stream.
+    public var updates: AsyncStream<Value> {
+        let subscription = EverywhereSubscription(to: storage)
+        return AsyncStream { [usage] in
+            defer { withExtendedLifetime(usage) {} }
+            let box = await subscription.nextObject() as? EverywhereBox<Value>
+            return box?.copy()
+        }
+    }
+
     /// Waits until ``value`` is a loaded value instead of the initial one. Call it before the application starts serving requests.
     ///
     /// If the peer has not found its cluster within ``CachePeerConfiguration/requestTimeout``, this instance loads the value itself. A
@@ -77,8 +90,9 @@ public struct Everywhere<Value: Sendable>: Sendable {
 extension CachePeer {
     /// Registers a value that one instance loads and every instance reads like a variable. See `docs/reference/everywhere.md`.
     ///
-    /// The peer is not ready (``readiness``) until it has the value. If the loader fails, the last value remains available, even to new
-    /// instances. The value is kept both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``.
+    /// The peer is not ready (``readiness``) until it has the value. An instance reads only what its own release has loaded. If the loader
+    /// fails, the last value remains available, even to new instances of that release. The value is kept both encoded and decoded, and does
+    /// not count towards ``CachePeerConfiguration/memory``.
     ///
     /// Repeating this call returns the same value. If a parameter is invalid, ``run()`` and ``Everywhere/reload()`` throw
     /// `.invalidConfiguration`. If the name is registered with another type, other settings or a loader from another line of code, they
@@ -102,6 +116,8 @@ extension CachePeer {
         file: String = #fileID,
         line: Int = #line
     ) -> Everywhere<Value> {
+        let codec = reportingLostProperties(codec, of: name)
+        let release = CacheOptions.Version.build.text(inRelease: configuration.release)
         let valueBytesMax = valueBytesMax
         let limit = valueLimitDescription
         let logger = cluster.logger
@@ -130,7 +146,7 @@ extension CachePeer {
         }
         @Sendable func content(decoding bytes: ByteBuffer) throws -> EverywhereValue.Content {
             let value = try codec.decode(bytes)
-            return EverywhereValue.Content(bytes: bytes, object: box(value, bytes: bytes), schema: ValueSchema.fingerprint(of: value))
+            return EverywhereValue.Content(bytes: bytes, object: box(value, bytes: bytes))
         }
         var initial = EverywhereBox(initially)
         var initialFailure: PeerCacheError?
@@ -147,6 +163,7 @@ extension CachePeer {
             EverywhereValue(
                 name: name,
                 typeFingerprint: "\(Value.self)\u{0}\(codec.name)",
+                schema: publicHash(release, seed: TypeSchema.of(Value.self).digest),
                 refreshEvery: refreshEvery,
                 initially: initial,
                 cluster: cluster,
@@ -170,7 +187,7 @@ extension CachePeer {
                     } catch {
                         guard isShareable(value) else { throw uncopyableError(.encodingFailed, cause: error) }
                         failureLog.warn(of: error, cache: name, isSecret: false, to: logger)
-                        return EverywhereValue.Content(bytes: bytes, object: EverywhereBox(value), schema: 0)
+                        return EverywhereValue.Content(bytes: bytes, object: EverywhereBox(value))
                     }
                 },
                 decode: content

@@ -44,9 +44,9 @@ extension EverywhereValue {
 
         let old = state.withLock { adopt(content, stamp, schema: schema, &$0) }
         retire(old)
-        if schema != content.schema, problemLog.admits(.differentSchema) {
+        if schema != self.schema, problemLog.admits(.otherRelease) {
             cluster.logger.notice(
-                "Received an everywhere value whose type may have other properties; loading it locally",
+                "Received an everywhere value from another release; loading it locally",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
             )
         }

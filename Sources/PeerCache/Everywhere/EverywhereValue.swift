@@ -9,14 +9,12 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     struct Content: Sendable {
         let bytes: ByteBuffer
         let object: any AnyObject & Sendable
-        /// The ``ValueSchema`` fingerprint of the value that this instance decodes from `bytes`.
-        let schema: UInt64
     }
 
     /// A reason why another instance's value cannot be used as it is. Each reason is logged once.
     enum FetchProblem: Sendable {
         case incompatibleType
-        case differentSchema
+        case otherRelease
         case overloaded
     }
 
@@ -24,8 +22,12 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
         var latest: Content?
-        /// The ``ValueSchema`` fingerprint of `latest`, computed by the instance that loaded the value.
+        /// The ``EverywhereValue/schema`` of the instance that loaded `latest`.
         var loadedSchema: UInt64 = 0
+        /// The value that readers see, or nil if they still see the initial value.
+        var visible: Content?
+        /// How often the encoding of `visible` has changed.
+        var changeCount: UInt64 = 0
         /// The sequence number and the error of the last failed load.
         var failure: (number: UInt64, error: any Error)?
         /// Whether loads have been failing since the last success. Only the first of these failures is logged.
@@ -34,8 +36,6 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that need the first value now. They have given up waiting for this peer to join its cluster.
         var urgentWaiters = 0
-        /// The deadline for this instance's first load. See `fallBackIfLocalLoadHangs()`.
-        var fallbackAt: MonotonicTime?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
             let lastFailedNumber = failure?.number ?? 0
@@ -58,6 +58,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// A retained pointer to the object that readers see. It is only changed under the lock of `state`.
     let currentObject: EverywhereReader.ObjectPointer
     let typeFingerprint: UInt32
+    /// A hash of the release and of the type's properties. Readers see only values that were loaded under the same hash.
+    let schema: UInt64
     let cluster: Cluster
     private let loaders: TaskOwner
     /// The reason why the value is invalid and will never be loaded, or nil if it is valid.
@@ -70,14 +72,13 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private let load: @Sendable () async throws -> Content
     let decode: @Sendable (ByteBuffer) throws -> Content
 
-    /// How long this instance's first load may take before readers get a value that may lack some properties.
-    private static let fallbackDelay = TimeSpan.seconds(3)
     /// The longest refresh interval, and the longest wait for the first value.
     static let year = Duration.seconds(365 * 86_400)
 
     init(
         name: String,
         typeFingerprint: String,
+        schema: UInt64,
         refreshEvery: Duration,
         initially: any AnyObject & Sendable,
         cluster: Cluster,
@@ -88,6 +89,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         decode: @escaping @Sendable (ByteBuffer) throws -> Content
     ) {
         self.name = name
+        self.schema = schema
         self.cluster = cluster
         self.near = near
         self.loaders = loaders
@@ -161,7 +163,6 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Advances the state machine and performs its effects. Called ten times per second and after every change.
     func step() {
-        fallBackIfLocalLoadHangs()
         let refreshIntervalMax: TimeSpan? = cluster.isInDoubt || cluster.health.isCutOff ? DoubtClearer.interval : nil
         let (effects, obsoleteTasks) = state.withLock { state in
             state.machine.refreshIntervalMax = refreshIntervalMax
@@ -180,7 +181,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             case .load(let number):
                 startLoad(number)
             case .timeOut:
-                fallBackAndWarn()
+                warnOfFailedLoad()
             }
         }
     }
@@ -196,23 +197,6 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within \(seconds) s."))
         }
         return effects
-    }
-
-    /// If this instance's first load hangs, falls back to a value that another version of the application has loaded. That value may lack
-    /// some properties, but is better than the initial value.
-    private func fallBackIfLocalLoadHangs() {
-        let old: UnsafeRawPointer? = state.withLock { state in
-            guard state.machine.visibleStamp == .zero, state.machine.latestStamp > .zero, let latest = state.latest else {
-                state.fallbackAt = nil
-                return nil
-            }
-            let now = ClusterClock.monotonicNow
-            let fallbackAt = state.fallbackAt ?? now + Self.fallbackDelay
-            state.fallbackAt = fallbackAt
-            guard now >= fallbackAt, state.machine.fallBackToIncomplete() else { return nil }
-            return publish(latest.object)
-        }
-        retire(old)
     }
 
     static func updateMembership(_ routing: Routing, _ machine: inout EverywhereMachine) {
@@ -271,9 +255,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             }
             let hadFailed = exchange(&state.hasFailed, with: false)
             if outcome == .local {
-                return (hadFailed, publish(content.object))
+                return (hadFailed, publish(content, &state))
             }
-            return (hadFailed, adopt(content, stamp, schema: content.schema, &state))
+            return (hadFailed, adopt(content, stamp, schema: schema, &state))
         }
         retire(old)
         if hadFailed {
@@ -291,20 +275,13 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             return true
         }
         if isCurrentFailure {
-            fallBackAndWarn()
+            warnOfFailedLoad()
         }
         step()
     }
 
-    /// Handles a failed load. If readers still see the initial value, falls back to a value from another version of the application. Logs a
-    /// warning, unless the previous load also failed.
-    private func fallBackAndWarn() {
-        let old: UnsafeRawPointer? = state.withLock { state in
-            guard state.machine.fallBackToIncomplete(), let latest = state.latest else { return nil }
-            return publish(latest.object)
-        }
-        retire(old)
-
+    /// Logs a warning, unless the previous load also failed.
+    private func warnOfFailedLoad() {
         let error: (any Error)? = state.withLock { state in
             let hadFailed = exchange(&state.hasFailed, with: true)
             return hadFailed ? nil : state.failure?.error
@@ -317,18 +294,22 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Stores a value in `latest` if the state machine accepts it.
-    /// - Parameter schema: The value's fingerprint, computed by the instance that loaded the value.
+    /// - Parameter schema: The ``schema`` of the instance that loaded the value.
     /// - Returns: The object that readers saw before, if it was replaced. Pass it to ``retire(_:)`` after releasing the lock.
     func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
-        guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
+        guard state.machine.accept(stamp, isForeign: schema != self.schema) else { return nil }
         state.latest = content
         state.loadedSchema = schema
-        return state.machine.visibleStamp == stamp ? publish(content.object) : nil
+        return state.machine.visibleStamp == stamp ? publish(content, &state) : nil
     }
 
     /// Replaces the object that readers see. Call this with the lock held. After unlocking, pass the result to ``retire(_:)``.
-    private func publish(_ object: any AnyObject & Sendable) -> UnsafeRawPointer {
-        currentObject.pointee.exchange(Self.retainedPointer(to: object), ordering: .acquiringAndReleasing)
+    private func publish(_ content: Content, _ state: inout State) -> UnsafeRawPointer {
+        if content.bytes != state.visible?.bytes {
+            state.changeCount += 1
+        }
+        state.visible = content
+        return currentObject.pointee.exchange(Self.retainedPointer(to: content.object), ordering: .acquiringAndReleasing)
     }
 
     func retire(_ old: UnsafeRawPointer?) {

@@ -3,7 +3,7 @@ extension AdminPage {
     private static let period = "in the last minute"
 
     var featureSections: HTML {
-        let tables = [limiters, singletons, channels, feeds, dependencies, audits, claims]
+        let tables = [everywhereValues, limiters, singletons, channels, feeds, dependencies, audits, claims]
         let sections = HTML.joined(tables.map(\.html), separator: "")
         guard !sections.text.isEmpty else { return .none }
         return "<div class=\"features\">\(sections)</div>\(missingReportsNote)"
@@ -13,6 +13,16 @@ extension AdminPage {
         guard !features.missingMembers.isEmpty else { return .none }
         let names = HTML.name(Finding.list(features.missingMembers))
         return "<p class=\"idle\">These counts and holders omit peers that sent no report: \(names).</p>"
+    }
+
+    private var everywhereValues: Table {
+        var table = Table(title: "Everywhere values", note: "the oldest copy on any instance", headings: ["Value", "Age", "Not loaded"])
+        for (name, ages) in features.everywhereAges.sorted(by: { $0.key < $1.key }) {
+            let loaded = ages.compactMap { $0 }
+            let oldest = loaded.max().map { NumberFormat.span(.seconds($0)) } ?? NumberFormat.unknown
+            table.addRow(.name(name), [.text(oldest), .faults(ages.count - loaded.count)])
+        }
+        return table
     }
 
     // MARK: Coordination

@@ -13,6 +13,16 @@ package struct FeatureReport: Codable, Sendable {
         }
     }
 
+    /// The state of an `Everywhere` value in one process.
+    package struct EverywhereState: Codable, Sendable {
+        /// The value's age, or nil if it has not been loaded yet.
+        let ageSeconds: Int?
+
+        package init(ageSeconds: Int?) {
+            self.ageSeconds = ageSeconds
+        }
+    }
+
     static let metricsMax = 32
     /// A report has one name more than a table shows, so that the table can say that it is incomplete.
     static let namesMax = Table.rowsMax + 1
@@ -23,17 +33,20 @@ package struct FeatureReport: Codable, Sendable {
     /// the last minute, and a gauge its current value.
     let metrics: [String: [String: UInt64]]
     let dependencies: [Dependency]
+    /// The `Everywhere` values by name, or nil if the process does not report them.
+    let everywhere: [String: EverywhereState]?
 
     /// Creates a report, and drops whatever exceeds the limits. Every peer keeps the first names in sort order, so their sums are complete.
-    package init(metrics: [String: [String: UInt64]], dependencies: [Dependency]) {
+    package init(metrics: [String: [String: UInt64]], dependencies: [Dependency], everywhere: [String: EverywhereState]? = nil) {
         self.metrics = Self.first(Self.metricsMax, of: metrics).mapValues { values in
             Self.first(Self.namesMax, of: values).mapValues { PeerStatus.bounded($0) }
         }
         let valid = dependencies.filter { Self.isValid($0.cache) && Self.isValid($0.input) }
         self.dependencies = Array(valid.prefix(Self.dependenciesMax))
+        self.everywhere = everywhere.map { Self.first(Self.namesMax, of: $0) }
     }
 
-    var bounded: FeatureReport { FeatureReport(metrics: metrics, dependencies: dependencies) }
+    var bounded: FeatureReport { FeatureReport(metrics: metrics, dependencies: dependencies, everywhere: everywhere) }
 
     subscript(metric: FeatureMetric) -> [String: UInt64] { metrics[metric.rawValue] ?? [:] }
 

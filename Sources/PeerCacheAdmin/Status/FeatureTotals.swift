@@ -32,6 +32,17 @@ struct FeatureTotals: Sendable {
         return inputs
     }
 
+    /// The ages in seconds of each `Everywhere` value, with nil for each process that has not loaded it yet.
+    var everywhereAges: [String: [Int?]] {
+        var ages: [String: [Int?]] = [:]
+        for reporter in reporters {
+            for (name, state) in reporter.report.everywhere ?? [:] {
+                ages[name, default: []].append(state.ageSeconds.map { PeerStatus.bounded($0) })
+            }
+        }
+        return ages
+    }
+
     /// Returns the first of the names that have this metric and the `others`, in the order in which reports are truncated.
     func names(with metric: FeatureMetric, and others: [String] = []) -> [String] {
         let reported = reporters.flatMap { $0.report[metric].keys }

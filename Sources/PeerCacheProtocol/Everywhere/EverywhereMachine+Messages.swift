@@ -35,7 +35,7 @@ extension EverywhereMachine {
         case newer
         /// This instance is behind. Compare with the sender, then evaluate the request again.
         case behind
-        /// The stamps are equal. `isAcknowledged` is true if both instances see the same members and this instance's value is complete.
+        /// The stamps are equal. `isAcknowledged` is true if both instances see the same members and this instance's readers are current.
         case same(isAcknowledged: Bool)
         /// The sender is not a known member yet. Do not send it the value, because ``isEverywhere(_:)`` checks only the known members.
         case unknownMember
@@ -73,7 +73,7 @@ extension EverywhereMachine {
         /// Ignore the result, because the load timed out or is no longer needed.
         case obsolete
         case failed
-        /// Call ``accept(_:isComplete:)`` with the value.
+        /// Call ``accept(_:isForeign:)`` with the value.
         case shared
         /// Show the value to this instance's readers only.
         case local

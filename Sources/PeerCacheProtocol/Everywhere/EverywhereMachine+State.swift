@@ -9,7 +9,7 @@ extension EverywhereMachine {
             case refresh
             /// A load that a caller has requested. It does not wait for a refresh to finish.
             case reload
-            /// A local load, whose result replaces the incomplete value with this stamp.
+            /// A local load, whose result replaces the foreign value with this stamp.
             case local(replacing: Stamp)
         }
 

@@ -7,9 +7,9 @@ package import PeerCacheCore
 /// instance compares its stamp with every member. A leader runs the scheduled refreshes, and relays values that other instances have
 /// loaded. The other instances poll the leader.
 ///
-/// During a deploy, a value may come from an application version whose type has different fields. Such an *incomplete* value is stored and
-/// relayed, but readers do not see it. The instance runs a *local load* for its own readers instead, and only then acknowledges the value's
-/// stamp. The result of a local load is not relayed, because the two application versions would then keep reloading forever.
+/// During a deploy, a value may come from another release, whose loader or type may differ. Such a *foreign* value is stored and relayed,
+/// but readers do not see it. The instance runs a *local load* for its own readers instead, and only then acknowledges the value's stamp.
+/// The result of a local load is not relayed, because the two releases would then keep reloading forever.
 package struct EverywhereMachine: Sendable {
     /// The interval at which an instance compares its stamp with the leader's.
     static let pollInterval = TimeSpan.seconds(5)
@@ -38,10 +38,12 @@ package struct EverywhereMachine: Sendable {
     package var refreshIntervalMax: TimeSpan?
     /// The stamp of the newest value that this instance has, or zero if it has none.
     package private(set) var latestStamp = Stamp.zero
-    /// The stamp of the value that readers see. It differs from ``latestStamp`` only during a deploy that changes the type's fields.
+    /// Whether another release has loaded that value.
+    private var isLatestForeign = false
+    /// The stamp of the value that readers see. It differs from ``latestStamp`` only while two releases share the value.
     package private(set) var visibleStamp = Stamp.zero
-    /// The highest stamp that this instance may acknowledge. Its readers see a complete value that is at least as new as this stamp.
-    private var completeStamp = Stamp.zero
+    /// The highest stamp that this instance may acknowledge. Its readers see a value that is at least as new as this stamp.
+    private var acknowledgedStamp = Stamp.zero
     private var members: Members?
     /// The electable members, sorted by the hashes of their IDs.
     private var electableByHash: [PeerID] = []
@@ -107,7 +109,7 @@ package struct EverywhereMachine: Sendable {
     /// value. If they do not see that value yet, the digest is inverted so that it cannot match.
     package var digest: UInt64 {
         guard let members else { return 0 }
-        return completeStamp < latestStamp ? ~members.digest : members.digest
+        return acknowledgedStamp < latestStamp ? ~members.digest : members.digest
     }
 
     // MARK: Steps
@@ -187,7 +189,7 @@ package struct EverywhereMachine: Sendable {
         }
 
         let localLoad = Load.Kind.local(replacing: latestStamp)
-        guard completeStamp < latestStamp, !loads.contains(where: { $0.kind == localLoad }) else { return nil }
+        guard acknowledgedStamp < latestStamp, !loads.contains(where: { $0.kind == localLoad }) else { return nil }
         return localLoad
     }
 
@@ -196,6 +198,10 @@ package struct EverywhereMachine: Sendable {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
         let fallbackDelay = Self.leaderFallbackDelay * position
         if hasValue {
+            if isOrphaned {
+                // The pause limits the loads while the instances disagree on who is a member.
+                return latestStamp.time + Self.loadPause <= now.reading.time
+            }
             let interval = min(refreshInterval, refreshIntervalMax ?? refreshInterval)
             let leaderDueAt = latestStamp.time + interval
             return leaderDueAt + fallbackDelay <= now.reading.time
@@ -206,6 +212,13 @@ package struct EverywhereMachine: Sendable {
         }
         let deadline = searchDeadline ?? .distantFuture
         return now.monotonic - fallbackDelay >= deadline
+    }
+
+    /// Whether the latest value is foreign, and the instance that loaded it has left. A refresh then replaces it, because otherwise a new
+    /// instance of this release could get no value from the others while its loader fails.
+    private var isOrphaned: Bool {
+        guard isLatestForeign, let members else { return false }
+        return !members.others.contains { $0.originTag == latestStamp.origin }
     }
 
     /// Whether this instance is still asking the other members for its first value.
@@ -225,21 +238,15 @@ package struct EverywhereMachine: Sendable {
     /// Accepts a value if it is newer than the current value, and returns whether it was accepted.
     ///
     /// After this call, show the value to readers if ``visibleStamp`` equals `stamp`.
-    /// - Parameter isComplete: Whether the value's type has the same fields here as on the instance that loaded the value.
-    package mutating func accept(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
+    /// - Parameter isForeign: Whether another release has loaded the value.
+    package mutating func accept(_ stamp: Stamp, isForeign: Bool = false) -> Bool {
         guard stamp > latestStamp else { return false }
         latestStamp = stamp
-        if isComplete, stamp > visibleStamp {
+        isLatestForeign = isForeign
+        if !isForeign, stamp > visibleStamp {
             visibleStamp = stamp
-            completeStamp = stamp
+            acknowledgedStamp = stamp
         }
-        return true
-    }
-
-    /// Call this after a failed load. Returns `true` if readers should see the incomplete value, because they never had a complete one.
-    package mutating func fallBackToIncomplete() -> Bool {
-        guard completeStamp == .zero, latestStamp > visibleStamp else { return false }
-        visibleStamp = latestStamp
         return true
     }
 
@@ -256,7 +263,7 @@ package struct EverywhereMachine: Sendable {
         lastSuccessfulLoad = 0
         loadRetryAt = .distantPast
         visibleStamp = .zero
-        completeStamp = .zero
+        acknowledgedStamp = .zero
         electableByHash = []
         ranked = []
     }
@@ -277,7 +284,7 @@ package struct EverywhereMachine: Sendable {
         if digestsMatch {
             others[other]?.knownStamp = stamp
         }
-        return .same(isAcknowledged: digestsMatch && completeStamp == latestStamp)
+        return .same(isAcknowledged: digestsMatch && acknowledgedStamp == latestStamp)
     }
 
     /// Handles the response to an ``Effect/compare(_:)``.
@@ -338,9 +345,9 @@ package struct EverywhereMachine: Sendable {
             lastLoadedStamp = stamp
             return .shared
         case .local(let replaced):
-            guard replaced > completeStamp, stamp > visibleStamp else { return .obsolete }
+            guard replaced > acknowledgedStamp, stamp > visibleStamp else { return .obsolete }
             visibleStamp = stamp
-            completeStamp = replaced
+            acknowledgedStamp = replaced
             return .local
         }
     }
@@ -380,7 +387,7 @@ package struct EverywhereMachine: Sendable {
     /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. Member A
     /// acknowledges the new value only if it sees the same members as this instance. This instance then knows B, and waits for B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
-        guard lastSuccessfulLoad >= number, completeStamp >= lastLoadedStamp else { return false }
+        guard lastSuccessfulLoad >= number, acknowledgedStamp >= lastLoadedStamp else { return false }
         return others.values.allSatisfy { $0.isExcluded || $0.hasReached(lastLoadedStamp) }
     }
 

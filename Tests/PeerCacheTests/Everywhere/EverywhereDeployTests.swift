@@ -59,31 +59,6 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theFingerprintFindsPropertiesAtAnyDepth() {
-        enum Choice<Payload> {
-            case empty
-            case filled(Payload)
-        }
-        final class Node<Payload> {
-            var payload: Payload?
-            var parent: Node?
-        }
-        func containers<Payload>(_ payload: Payload) -> [UInt64] {
-            let node = Node<Any>()
-            node.payload = payload
-            node.parent = node
-            defer { node.parent = nil }
-            let optionals: [Payload?] = [nil, payload]
-            let arrays: [[Payload]] = [[], [payload]]
-            let choices: [Choice<Payload>] = [.empty, .filled(payload)]
-            let values: [Any] = [payload, optionals, arrays, ["a": payload], choices, node]
-            return values.map { ValueSchema.fingerprint(of: $0) }
-        }
-        #expect(zip(containers(Before.Rule()), containers(After.Rule())).allSatisfy { $0 != $1 })
-        #expect(containers(After.Rule()) == containers(After.Rule(name: "other", limit: 1)))
-        #expect(ValueSchema.fingerprint(of: ["banner": [true]]) == 0)
-    }
-
     @Test func aNewOptionalFieldIsNeverNil() async throws {
         try await withCluster(of: 3) { peers in
             let database = Database()
@@ -134,25 +109,27 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aNewInstanceWhoseLoaderHangsServesTheOldVersionsValue() async throws {
+    @Test func aNewInstanceWhoseLoaderHangsNeverServesTheOldVersionsValue() async throws {
         try await withCluster(of: 2) { peers in
             try await Database().before(peers[0]).reload()
             let new = peers[1].everywhere("flags", initially: After.Flags(), refreshEvery: .seconds(600)) {
                 try await ClusterClock.sleep(for: .seconds(600))
                 return After.Flags()
             }
-            try await new.waitUntilLoaded(timeout: .seconds(20))
-            #expect(new.value.version == 1)
+            try await expectError(.loadTimedOut) { try await new.waitUntilLoaded(timeout: .seconds(20)) }
+            #expect(new.value.version == 0)
         }
     }
 
-    @Test func aNewInstanceWhoseLoaderFailsServesTheOldVersionsValueAndRetries() async throws {
+    @Test func aNewInstanceWhoseLoaderFailsIsUnreadyUntilARetrySucceeds() async throws {
         try await withCluster(of: 2) { peers in
             let database = Database()
             try await database.before(peers[0]).reload()
             database.row.withLock { $0.isDownForNewVersion = true }
             let new = database.after(peers[1])
-            try await eventually("it has the old version's value") { new.value.version == 1 }
+            try await ClusterClock.sleep(for: .seconds(10))
+            #expect(new.value.version == 0)
+            #expect(!peers[1].readiness.isReady)
             database.row.withLock { $0.isDownForNewVersion = false }
             try await eventually("it has the new field", seconds: 8) { new.value.limit == 7 }
         }
