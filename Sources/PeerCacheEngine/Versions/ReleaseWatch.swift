@@ -101,8 +101,8 @@ package final class ReleaseWatch: Plugin {
 
     /// A process without a loader may only invalidate, perhaps with arbitrary options. Its exit must not empty the cache.
     private func noteStoredValues() {
-        for cache in caches.all where cache.descriptor.types.isDeclared && cache.descriptor.kind != .cacheOnly {
-            guard !cache.fields.mayHaveValues else { continue }
+        for cache in caches.all where cache.descriptor.types.isDeclared && !cache.fields.mayHaveValues {
+            guard cache.descriptor.isReloadable || !cache.fields.definitions.isEmpty else { continue }
             let counters = cache.statistics.counters
             if counters.value(.loads) > 0 || counters.value(.sets) > 0 || counters.value(.tierHits) > 0 {
                 cache.fields.noteValues()
