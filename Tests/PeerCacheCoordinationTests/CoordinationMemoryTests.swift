@@ -38,4 +38,25 @@ import Testing
             }
         }
     }
+
+    @Test func cacheOnlyFloodBlocksNeitherClaimsNorLimits() async throws {
+        try await withTestCluster(2, configure: { $0.memory = .megabytes(8) }) { cluster in
+            let caller = cluster.peers[0]
+            let logins = caller.rateLimiter("logins", key: Int.self, limit: 1, per: .hours(24))
+            let drafts = caller.cache("drafts", key: Int.self, value: [UInt8].self, options: .cacheOnly())
+            try await cluster.settle()
+            let draft = [UInt8](repeating: 1, count: 30_000)
+            await #expect(throws: PeerCacheError.self) {
+                for key in 0..<300 {
+                    try await drafts.set(key, draft)
+                }
+            }
+            for id in 0..<30 {
+                #expect(try await caller.claim("mail \(id)", for: .hours(24)))
+                #expect(try await !caller.claim("mail \(id)", for: .hours(24)))
+                #expect(await logins.take(id).isAllowed)
+                #expect(await !logins.take(id).isAllowed)
+            }
+        }
+    }
 }

@@ -239,7 +239,7 @@ import PeerCacheTestTraits
         #expect(try conversation.execute("EXISTS lock") == ":0|")
     }
 
-    /// An oversized value returns an error and removes the old value. The connection stays open.
+    /// An oversized value returns an error and keeps the old value. The connection stays open.
     @Test func oversizedArgumentsAreRejectedWithoutDisconnecting() throws {
         var limits = ServerLimits()
         limits.valueBytesMax = 64 << 10
@@ -251,7 +251,7 @@ import PeerCacheTestTraits
             try conversation.ask(["SET", "k", long])
                 == "-ERR an argument is \(long.utf8.count) bytes; the limit is 65536|"
         )
-        #expect(try conversation.execute("GET k") == "$-1|")
+        #expect(try conversation.execute("GET k") == "$1|v|")
         let key = String(repeating: "k", count: 1025)
         #expect(try conversation.ask(["GET", key]) == "$-1|")
         #expect(try conversation.ask(["SET", key, "v"]) == "-ERR the key is 1025 bytes; the limit is 1024|")
@@ -261,9 +261,7 @@ import PeerCacheTestTraits
         #expect(try conversation.execute("PING") == "+PONG|")
     }
 
-    /// If a new element would make a list, set or sorted set exceed the size limit, the collection is left unchanged. A hash that would
-    /// exceed the limit is removed instead.
-    @Test func oversizedWriteKeepsListsAndSetsButRemovesHashes() throws {
+    @Test func oversizedWriteChangesNothing() throws {
         var limits = ServerLimits()
         limits.valueBytesMax = 64 << 10
         limits.valueLimitMessage = "the limit is 65536"
@@ -281,7 +279,11 @@ import PeerCacheTestTraits
         }
         #expect(try conversation.ask(["HSET", "h", "a", one]) == ":1|")
         #expect(try conversation.ask(["HSET", "h", "b", one]).hasPrefix("-ERR the value would be 80"))
-        #expect(try conversation.execute("EXISTS h") == ":0|")
+        #expect(try conversation.execute("TTL h") == ":-1|")
+        #expect(try conversation.ask(["SET", "k", "v"]) == "+OK|")
+        let longest = String(repeating: "a", count: limits.valueBytesMax)
+        #expect(try conversation.ask(["APPEND", "k", longest]).hasPrefix("-ERR the value would be 65537"))
+        #expect(try conversation.execute("GET k") == "$1|v|")
     }
 
     @Test func saddOfExistingMembersDoesNotWrite() throws {

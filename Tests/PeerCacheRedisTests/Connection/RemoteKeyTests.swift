@@ -151,19 +151,18 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The key's owner has less memory than this peer, and rejects a value as too large. The key's old value is removed so that clients
-    /// cannot keep reading it.
-    @Test func valueTooLargeForOwnerRemovesOldValue() async throws {
+    /// The key's owner has less memory than this peer, and rejects a value as too large.
+    @Test func valueTooLargeForOwnerKeepsOldValue() async throws {
         let store = MemoryStore(isOwner: false)
         let server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         store.valueBytesMax.store(40, ordering: .relaxed)
         let long = String(repeating: "v", count: 30)
         try await withMemoryPort(server) { client in
             try await client.check([
-                "SET k \(long)": "+OK|", "APPEND k \(long)": "-ERR too long|", "EXISTS k": ":0|", "RPUSH l a": ":1|",
+                "SET k \(long)": "+OK|", "APPEND k \(long)": "-ERR too long|", "STRLEN k": ":30|", "RPUSH l a": ":1|",
                 "RPUSH l \(long)": "-ERR too long|", "LLEN l": ":1|", "SET k \(long)": "+OK|", "WATCH k": "+OK|", "MULTI": "+OK|",
                 "APPEND k \(long)": "+QUEUED|", "EXEC": "*1|-ERR the value would be 60 bytes; the limit of the key's owner is 40|",
-                "EXISTS k": ":0|",
+                "STRLEN k": ":30|",
             ])
         }
     }

@@ -117,6 +117,21 @@ import Testing
         withExtendedLifetime(peer) {}
     }
 
+    @Test func everyDecodingErrorIsCountedOnce() async throws {
+        let peer = try CachePeer.alone()
+        let plans = peer.cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec(), options: .cacheOnly())
+        try await plans.set(1, "team")
+        try await expectError(.decodingFailed) { _ = try await plans.get(1) }
+        try await expectError(.decodingFailed) { try await plans.update(1) { $0 = "free" } }
+        try await expectError(.decodingFailed) { try await plans.touch(1, ttl: .seconds(1)) }
+        #expect(peer.engine.caches["plans"]?.statistics.errors.value(.decodingFailed) == 3)
+
+        let codes = CodableStore(peer, name: "codes", options: .cacheOnly())
+        try await codes.set("key", "text")
+        try await expectError(.decodingFailed) { _ = try await codes.get("key", as: Int.self) }
+        #expect(peer.engine.caches["codes"]?.statistics.errors.value(.decodingFailed) == 1)
+    }
+
     @Test func updateKeepsTheValueUnlessItAssignsOne() async throws {
         let peer = try CachePeer.alone()
         let cache = peer.cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec(), options: .reloadable())
