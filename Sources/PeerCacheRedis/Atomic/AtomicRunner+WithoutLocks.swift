@@ -30,7 +30,7 @@ extension AtomicRunner {
                 continue
             }
             do {
-                try await server.store(key.database).changeOrRemove(key.bytes) { stored in
+                try await server.store(key.database).change(key.bytes) { stored in
                     // The key was written after it was read. Run the body again, and revisit all keys that are not written yet.
                     if stored?.stamp != states[key]?.stamp {
                         try record(stored, of: key)

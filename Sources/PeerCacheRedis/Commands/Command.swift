@@ -95,8 +95,6 @@ final class Command: Sendable {
     /// A human-readable description for the manual and for clients that display help.
     let summary: String
     let action: Action
-    /// Whether the command overwrites the key's value. If such a command fails because an argument is too large, the old value is removed.
-    let overwritesValue: Bool
 
     init(
         _ name: String,
@@ -104,7 +102,6 @@ final class Command: Sendable {
         _ group: Group,
         _ flags: [Flag],
         keys: Keys = .none,
-        overwritesValue: Bool = false,
         _ summary: String,
         _ action: Action
     ) {
@@ -115,7 +112,6 @@ final class Command: Sendable {
         self.keys = keys
         self.summary = summary
         self.action = action
-        self.overwritesValue = overwritesValue
         nameBytes = Array(name.utf8)
     }
 

@@ -12,11 +12,10 @@ extension Command {
             .hash,
             [.write, .fast],
             keys: .one,
-            overwritesValue: true,
             "Sets hash fields and returns how many are new.",
             .keys(hset)
         ),
-        Command("HMSET", arity: .atLeast(4), .hash, [.write, .fast], keys: .one, overwritesValue: true, "Sets hash fields.", .keys(hset)),
+        Command("HMSET", arity: .atLeast(4), .hash, [.write, .fast], keys: .one, "Sets hash fields.", .keys(hset)),
         Command("HGET", arity: .exactly(3), .hash, [.readonly, .fast], keys: .one, "Returns the value of a hash field.", .keys(hget)),
         Command(
             "HMGET",
@@ -278,7 +277,7 @@ extension Command {
             if hash.fields.isEmpty {
                 state.remove()
             } else {
-                try state.replace(hash.bytes, kind)
+                state.replace(hash.bytes)
             }
             return reply
         }
@@ -311,7 +310,7 @@ extension KeyOperation {
             }
             // Adding members that are already in the set changes nothing, so the write is skipped.
             if added > 0 || kind != .set {
-                try state.replace(hash.bytes, kind)
+                state.replace(hash.bytes)
             }
             return reply(added)
         }

@@ -78,7 +78,7 @@ extension Command {
             if list.isEmpty, count > 0 {
                 state.remove()
             } else if list.count != count {
-                try state.replace(CollectionType.list.value(of: list), .list)
+                state.replace(CollectionType.list.value(of: list))
             }
             return reply
         }

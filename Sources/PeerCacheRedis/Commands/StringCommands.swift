@@ -10,7 +10,6 @@ extension Command {
             .string,
             [.write],
             keys: .one,
-            overwritesValue: true,
             "Stores a value. Supports EX, PX, EXAT, PXAT, KEEPTTL, NX, XX and GET.",
             .keys(set)
         ),
@@ -20,7 +19,6 @@ extension Command {
             .string,
             [.write],
             keys: .one,
-            overwritesValue: true,
             "Stores a value with a TTL in seconds.",
             setex(.seconds, "setex")
         ),
@@ -30,7 +28,6 @@ extension Command {
             .string,
             [.write],
             keys: .one,
-            overwritesValue: true,
             "Stores a value with a TTL in milliseconds.",
             setex(.milliseconds, "psetex")
         ),
@@ -41,7 +38,6 @@ extension Command {
             .string,
             [.write, .fast],
             keys: .one,
-            overwritesValue: true,
             "Stores a value and returns the old one.",
             .keys(getset)
         ),
@@ -56,7 +52,7 @@ extension Command {
             .keys(getex)
         ),
         Command("MGET", arity: .atLeast(2), .string, [.readonly, .fast], keys: .all, "Returns the values of several keys.", .keys(mget)),
-        Command("MSET", arity: .atLeast(3), .string, [.write], keys: .pairs, overwritesValue: true, "Stores several values.", .keys(mset)),
+        Command("MSET", arity: .atLeast(3), .string, [.write], keys: .pairs, "Stores several values.", .keys(mset)),
         Command("INCR", arity: .exactly(2), .string, [.write, .fast], keys: .one, "Increments an integer by one.", .keys(incr)),
         Command("DECR", arity: .exactly(2), .string, [.write, .fast], keys: .one, "Decrements an integer by one.", .keys(decr)),
         Command("INCRBY", arity: .exactly(3), .string, [.write, .fast], keys: .one, "Increments an integer by an amount.", .keys(incrby)),

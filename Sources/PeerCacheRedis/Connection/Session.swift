@@ -62,7 +62,7 @@ extension Session {
         guard command.arity.accepts(arguments.count) else {
             return refuse(.wrongCount(command.name))
         }
-        if let work = rejectOversizedArgument(arguments, command, server) {
+        if let work = rejectOversizedArgument(arguments, server) {
             return work
         }
 
@@ -196,21 +196,10 @@ extension Session {
         return .reply(.error(error.text))
     }
 
-    /// Rejects a command if the parser discarded one of its arguments as too large. If the command would have overwritten a value, the old
-    /// value is removed. Otherwise, a program that ignores the error would keep reading stale data.
-    private mutating func rejectOversizedArgument(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
+    /// Rejects a command if the parser discarded one of its arguments as too large.
+    private mutating func rejectOversizedArgument(_ arguments: Arguments, _ server: RedisServer) -> Work? {
         guard let index = (0..<arguments.count).first(where: { arguments.isDiscarded($0) }) else { return nil }
-        let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimitMessage)")
-        let keys = command.keys.indices(count: arguments.count).filter { !arguments.isDiscarded($0) }
-        guard command.overwritesValue, !keys.isEmpty, transaction == nil else {
-            return refuse(error)
-        }
-        let removal = KeyOperation.change { state throws(CommandError) -> Reply in
-            state.remove()
-            return .error(error.text)
-        }
-        let steps = keys.map { KeyStep(key: arguments.array($0), operation: removal) }
-        return .keys(KeyPlan(steps, .ok), database: database)
+        return refuse(CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimitMessage)"))
     }
 }
 

@@ -54,7 +54,7 @@ final class ChangeQueue: Sendable {
             do {
                 // Use the deadline of the caller that leads this batch. That caller has waited longest, so its deadline is the earliest.
                 let replies = try await store.withDeadline(deadline) {
-                    try await store.changeOrRemove(key) { Self.apply(bodies, to: $0, limits) }
+                    try await store.change(key) { Self.apply(bodies, to: $0, limits) }
                 }
                 Self.complete(&followers, with: replies.dropFirst())
                 return replies[0]

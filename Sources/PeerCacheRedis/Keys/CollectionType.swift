@@ -8,10 +8,6 @@ enum CollectionType: String, CaseIterable {
     case set = "PeerCacheSet01"
     case zset = "PeerCacheZset1"
 
-    /// Whether a collection keeps its old elements if a write would make it too large. A hash does not, because clients use a hash as a
-    /// single cached value. An oversized hash is removed, just like an oversized string.
-    var keepsElementsOnOverflow: Bool { self != .hash }
-
     private static let markerPrefix: (UInt8, UInt8) = (0x00, 0xFF)
     /// The size of a marker, which consists of the prefix and the type's raw value.
     private static let markerBytes = 16

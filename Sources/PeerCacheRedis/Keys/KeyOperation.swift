@@ -52,8 +52,9 @@ enum KeyOperation: Sendable {
             case .read(let body), .readTTL(let body):
                 return try body(state)
             case .store(let value, let ttl):
+                let earlier = state
                 state.overwrite(with: value, ttl: ttl)
-                try state.checkLength()
+                try state.checkLength(orRestore: earlier)
                 return .ok
             case .remove:
                 // Send the removal even if the key is absent, so that a load in progress cannot store an older value.
@@ -61,8 +62,9 @@ enum KeyOperation: Sendable {
                 state.remove()
                 return .bool(existed)
             case .change(let body):
+                let earlier = state
                 let reply = try body(&state)
-                try state.checkLength()
+                try state.checkLength(orRestore: earlier)
                 return reply
             }
         } catch {

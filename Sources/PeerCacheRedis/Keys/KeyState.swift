@@ -127,14 +127,6 @@ struct KeyState {
         markChanged()
     }
 
-    /// Like ``replace(_:)``, but for a collection. An oversized list, set or sorted set throws an error and keeps its old elements.
-    mutating func replace(_ value: ByteBuffer, _ kind: CollectionType) throws(CommandError) {
-        if kind.keepsElementsOnOverflow, value.readableBytes > limits.valueBytesMax {
-            throw tooLong(value.readableBytes)
-        }
-        replace(value)
-    }
-
     private mutating func markChanged() {
         if modification == .unchanged {
             modification = .changed
@@ -177,11 +169,10 @@ struct KeyState {
         markChanged()
     }
 
-    /// If the new value is too large, removes the key and throws. Without the removal, a client that ignores the error would keep reading
-    /// the old value.
-    mutating func checkLength() throws(CommandError) {
+    /// If the new value is too large, restores the `earlier` state and throws.
+    mutating func checkLength(orRestore earlier: KeyState) throws(CommandError) {
         guard modification != .unchanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
-        remove()
+        self = earlier
         throw tooLong(count)
     }
 }

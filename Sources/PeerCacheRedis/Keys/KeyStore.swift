@@ -61,24 +61,3 @@ protocol KeyStore: Sendable {
     /// Applies the change locally if possible. If this returns nil, nothing changed and the caller must use ``change(_:_:)``.
     func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) -> (KeyChange, Result)) throws -> Result?
 }
-
-extension KeyStore {
-    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. This can happen if the owner
-    /// has a lower size limit than this peer. The client then sees the same result as if the value had exceeded this peer's limit.
-    func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
-        var keepsOnOverflow = false
-        do {
-            return try await change(key) { stored in
-                let (change, result) = try decide(stored)
-                let newType = change.value.flatMap { CollectionType(of: $0) }
-                keepsOnOverflow = newType?.keepsElementsOnOverflow == true
-                return (change, result)
-            }
-        } catch let error as PeerCacheError where error.code == .valueTooLarge {
-            if !keepsOnOverflow {
-                try? await change(key) { _ in (.remove, ()) }
-            }
-            throw error
-        }
-    }
-}
