@@ -31,7 +31,7 @@ extension Cache {
         let deadline = untyped.cluster.makeDeadline().time
         var lastAction = UpdateAction.keep
         let result = try await self.change(hashedKey.bytes) { found in
-            var value = try decodeWithoutReload(found, of: hashedKey)
+            var value = try decodeForChange(found, of: hashedKey)
             // The closure sees nil for an undecodable value. Leaving that nil in place must not remove a value that cannot be reloaded.
             let isRemovable = value != nil || (found != nil && untyped.descriptor.hasLoader)
             let result = try change(&value)
@@ -84,13 +84,22 @@ extension Cache {
         let newTTL = ttl ?? untyped.descriptor.options.ttl
         let hashedKey = untyped.descriptor.key(key.keyBytes)
         return try await change(hashedKey.bytes) { found in
-            guard let found, let value = try decodeWithoutReload(found, of: hashedKey) else {
+            guard let found, let value = try decodeForChange(found, of: hashedKey) else {
                 return (.keep, nil)
             }
             if SlidingExpiry.isCurrent(remaining: found.ttl?.duration, target: newTTL) {
                 return (.keep, value)
             }
             return (.write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)
+        }
+    }
+
+    /// Counts its own error, because an update rethrows the errors of its closure without counting them.
+    private func decodeForChange(_ found: FoundValue?, of key: HashedKey) throws -> Value? {
+        do {
+            return try decodeWithoutReload(found, of: key)
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
         }
     }
 

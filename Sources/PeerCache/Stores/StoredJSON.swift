@@ -36,7 +36,8 @@ public struct StoredJSON: Sendable {
         } catch {
             let descriptor = cache.cache.descriptor
             guard descriptor.kind == .cacheOnly else { return nil }
-            throw PeerCacheError.decodingFailed(as: type, in: descriptor, cause: error)
+            let failure = PeerCacheError.decodingFailed(as: type, in: descriptor, cause: error)
+            throw PeerCacheError.reporting(failure, in: cache.cache)
         }
     }
 
