@@ -94,6 +94,23 @@ groups:
         annotations:
           summary: "Operations on cache {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are failing with {{ $labels.code }}"
           description: "Failed owners are replaced within seconds, so check the network, the tier (Redis) if you use one, and whether enough peers run for strict caches."
+      - alert: PeerCacheStoreFull
+        expr: |
+          sum by (cluster, region, cache) (increase(peercache_operation_errors_total{code="storeFull"}[5m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Cache {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} is refusing new keys"
+          description: "Logins or other writes fail, because cache-only values are never evicted. Raise memory or the cache's memoryMax, or shorten its ttl."
+      - alert: PeerCacheValuesLost
+        expr: |
+          increase(peercache_lost_values_total[10m]) > 0
+          or (peercache_lost_values_total > 0 unless peercache_lost_values_total offset 10m)
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} could not keep or receive cache-only values"
+          description: "Users may have been logged out. If its log says that there was no room, raise memory. Otherwise, the log of the instance that has left gives the cause."
       - alert: PeerCacheLoadsRefused
         expr: |
           increase(peercache_loads_refused_total[5m]) > 0

@@ -18,6 +18,7 @@ package enum ErrorKind: Int, CaseIterable, Sendable {
     case shuttingDown
     case ambiguousKeys
     case decodingFailed
+    case storeFull
 
     /// The kinds of error that cache operations can throw. Only `run()` throws the other kinds.
     package static let operationErrors = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }

@@ -109,6 +109,11 @@ package struct RegionServer: Plugin {
         let stored = try? await cache.owner.write(write, to: key)
         cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
         guard let stored else { return .timedOut() }
+        // The old value has already been removed. Waiting for room would hold up the other region's invalidations.
+        if stored.exceededLimit != nil {
+            cache.entries.store.recordLoss(of: cache.descriptor.id(key.hash))
+            return acknowledgement(cache, key, at: write.versionedValue?.latestKnownStamp ?? .zero, wasWritten: wasWritten)
+        }
         switch stored.status {
         case .notOwner:
             return cluster.notOwner

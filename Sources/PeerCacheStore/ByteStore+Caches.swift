@@ -4,7 +4,7 @@ internal import Synchronization
 /// Registers, clears and measures the caches that share a store.
 extension ByteStore {
     /// Registers a cache and returns its index. Registering the same name again returns the same index. A cache takes about 200 bytes.
-    /// Every 16th cache also takes `256 + 512 * shardCount` bytes. Values are evicted to make room if needed.
+    /// Every 16th cache also takes `512 + 768 * shardCount` bytes. Values are evicted to make room if needed.
     /// - Throws: If the name exceeds 128 bytes of UTF-8, there are already 4,096 caches, or there is no room. The store is then unchanged.
     package func register(_ cache: String) throws(StoreError) -> CacheIndex {
         let bytes = cache.utf8.count
@@ -19,41 +19,6 @@ extension ByteStore {
                 throw .tooManyCaches(max: CacheTable.cachesMax)
             case .needs(let bytes):
                 try makeRoom(forFixed: bytes)
-            }
-        }
-    }
-
-    /// Marks a cache's values as reloadable from a data source. Reloadable values are evicted first, unless the other values take more than
-    /// half of the total memory used by values. The first call for each cache takes O(entries).
-    /// - Throws: If there is no room for the additional eviction lists. The store is then unchanged.
-    package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
-        try reloadableCaches.withLock { (caches) throws(StoreError) in
-            if caches?.contains(cache) == true {
-                return
-            }
-            let charge = caches == nil ? shardCount * EvictionOrder.setCharge : 0
-            try reserveFixed(charge)
-            caches = (caches ?? []).union([cache])
-            removalHistory.ignore(cache)
-            for number in 0..<shardCount {
-                lockedShards[number].withLock { shard in
-                    shard.order.setReloadable(cache.value, shard.entries)
-                    shard.publishAge()
-                }
-            }
-        }
-    }
-
-    /// Undoes ``setReloadable(_:)``, because a release has changed the cache's kind. This takes O(entries) if the cache was reloadable.
-    package func clearReloadable(_ cache: CacheIndex) {
-        reloadableCaches.withLock { caches in
-            guard caches?.remove(cache) != nil else { return }
-            removalHistory.stopIgnoring(cache)
-            for number in 0..<shardCount {
-                lockedShards[number].withLock { shard in
-                    shard.order.clearReloadable(cache.value, shard.entries)
-                    shard.publishAge()
-                }
             }
         }
     }
@@ -83,6 +48,13 @@ extension ByteStore {
         while !shared.budget.pointee.reserve(bytes) {
             try makeRoom(forFixed: bytes)
         }
+        shared.budget.pointee.permanentBytes.wrappingAdd(bytes, ordering: .relaxed)
+    }
+
+    /// Undoes ``reserveFixed(_:)``.
+    func releaseFixed(_ bytes: Int) {
+        shared.budget.pointee.permanentBytes.wrappingSubtract(bytes, ordering: .relaxed)
+        shared.budget.pointee.release(bytes)
     }
 
     /// Frees some memory to make room for a permanent allocation of `bytes`. Callers repeat this call until the allocation fits.
@@ -91,7 +63,7 @@ extension ByteStore {
         if trimmedPages > 0 {
             return
         }
-        let freedPages = freePages(1, from: shared.ages.pointee.next(), except: nil)
+        let freedPages = freePages(1, from: shared.ages.pointee.next(), except: nil).pages
         guard freedPages > 0 else {
             throw .noRoom(bytes: bytes, limit: shared.budget.pointee.limit)
         }

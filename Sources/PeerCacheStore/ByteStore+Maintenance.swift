@@ -19,6 +19,9 @@ extension ByteStore {
 
     private static let dropsPerLock = 64
     private static let scansPerLock = 1024
+    /// The most work that a write does before it is refused.
+    private static let expiriesPerRefusal = 256
+    private static let sweptBytesPerRefusal = 256 << 10
 
     /// Drops up to `entriesMax` expired entries and returns their number. It visits the shards round-robin, and drops at most 64 entries
     /// each time it holds a lock. Call it regularly, so that an idle store also frees memory.
@@ -60,12 +63,20 @@ extension ByteStore {
         }
     }
 
+    /// Drops some of the expired and cleared entries without waiting for the background maintenance.
+    func dropDeadEntries(now: Tick) {
+        _ = expire(now: now, entriesMax: Self.expiriesPerRefusal)
+        sweepState.withLock { state in
+            var bytesLeft = Self.sweptBytesPerRefusal
+            _ = dropCleared(&state, &bytesLeft)
+        }
+    }
+
     /// Changes the memory limit. The new limit applies to allocations immediately, and ``sweep(now:bytesMax:)`` frees any excess later. The
     /// store has a minimum limit of 1 to 8 MiB, depending on its initial limit. The minimum is also at least 64 KiB per shard.
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(minimumLimit, bytes))
-        updateShardLimits()
         if isLower {
             for number in 0..<shardCount {
                 lockedShards[number].withLock { $0.order.resetSizeEstimate() }
@@ -172,7 +183,7 @@ extension ByteStore {
                 if shared.budget.pointee.isExceeded {
                     break  // Sketches will shrink as values are evicted.
                 }
-                let freedPages = freePages(1, from: number, except: nil)
+                let freedPages = freePages(1, from: number, except: nil).pages
                 guard freedPages > 0 else { return false }
                 // Small sketches and removal cause tables live on the heap. Decommit the freed pages, so that the budget has room for them.
                 _ = shared.arena.pointee.trim(shared.budget.pointee, for: BudgetedMemory.heapCharge(LineTable.pieceBytes))

@@ -11,13 +11,15 @@ extension ByteStore {
 
     /// Stores a value with a new stamp. If the value cannot be stored, the old value is removed and the result is `.discarded`. The
     /// possible causes are a key over 1,024 bytes, a value over `limit / 8` bytes, a value that has already expired, and a lack of memory.
+    /// If a kept value does not fit, however, the old value remains and the result is `.full`.
     /// - Parameters:
     ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
     ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.
     ///   - now: The current time on the clock that `makeStamp` uses.
     ///   - makeStamp: Receives the key's latest known stamp and returns a higher one. It is called once, under the shard's lock, unless the
-    ///     result is `.notReplica`. If it returns `nil` or too low a stamp, nothing is written, but other entries may have been evicted.
-    /// - Returns: The result and the new stamp. The stamp is ``Stamp/zero`` if the result is `.notReplica` or `.aborted`.
+    ///     result is `.notReplica` or `.full`. If it returns `nil` or too low a stamp, nothing is written, but other entries may have been
+    ///     evicted.
+    /// - Returns: The result and the new stamp. The stamp is ``Stamp/zero`` if the result is `.notReplica`, `.aborted` or `.full`.
     package func set(
         _ id: KeyID,
         _ key: RawSpan,
@@ -142,6 +144,7 @@ extension ByteStore {
         request.staleWindow = cacheState.pointee.staleWindow.load(ordering: .relaxed)
         var pending = PendingWrite()
         var rounds = 0
+        var hasDroppedDeadEntries = false
         while true {
             let strategy = roomStrategy(inRound: rounds)
             let step = ownShard.pointee.withLockAfterSpinning { shard in
@@ -150,6 +153,11 @@ extension ByteStore {
             rounds += 1
 
             switch step {
+            case .done(.full, _) where !hasDroppedDeadEntries:
+                // Expired and cleared values still count until they are dropped.
+                dropDeadEntries(now: request.now)
+                hasDroppedDeadEntries = true
+                rounds = 0
             case .done(let result, let stamp):
                 let hasQuota = cacheState.pointee.quota.load(ordering: .relaxed) > 0
                 if hasQuota, result == .stored, !request.isTombstone {
@@ -159,9 +167,9 @@ extension ByteStore {
             case .retry:
                 break
             case .blocked(let donor):
-                // No lock is held here. If no other shard can free a page, allow only one more attempt.
-                let freedPages = freePages(1, from: donor, except: ownShard)
-                if freedPages == 0, strategy != .preferDonor {
+                // No lock is held here. If no other shard can free anything, allow only one more attempt.
+                let progress = freePages(1, from: donor, except: ownShard)
+                if progress.pages == 0, progress.dropped == 0, strategy != .preferDonor {
                     rounds = Self.roundsMax
                 }
             }
@@ -175,17 +183,19 @@ extension ByteStore {
         return round < Self.roundsMax ? .preferOwnShard : .lastAttempt
     }
 
-    /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.
-    func freePages(_ pages: Int, from donor: Int, except ownShard: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
-        var freed = 0
-        for step in 0..<shardCount where freed < pages {
+    /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free.
+    func freePages(_ pages: Int, from donor: Int, except ownShard: UnsafeMutablePointer<Lock<Shard>>?) -> Shard.SweepProgress {
+        var total = Shard.SweepProgress()
+        for step in 0..<shardCount where total.pages < pages {
             let donorShard = lockedShards + (donor + step) % shardCount
             if donorShard == ownShard {
                 continue
             }
-            let needed = pages - freed
-            freed += donorShard.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax).pages }
+            let needed = pages - total.pages
+            let progress = donorShard.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax) }
+            total.pages += progress.pages
+            total.dropped += progress.dropped
         }
-        return freed
+        return total
     }
 }

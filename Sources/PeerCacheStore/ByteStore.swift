@@ -1,6 +1,7 @@
 // PeerCacheStore keeps the encoded entries that a peer owns or replicates, within a fixed memory limit. The engine calls `ByteStore`, which
 // routes each key to a `Shard`. A shard has a hash index (the Index folder), a slab allocator over a shared arena (Memory), eviction lists
 // (Eviction), a timer wheel (Expiry), and the eviction watermarks of its slots (Slots). All shards share one log of tag removals (Tags).
+// Values without another source are never evicted, so their memory is limited when they are written (Retention).
 
 package import PeerCacheCore
 internal import Synchronization
@@ -40,8 +41,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     let clearCount = Atomic<Int>(0)
     /// The indices of the caches that have a quota.
     let quotas = Lock<[UInt16]>([])
-    /// Used only for lookups. This is `nil` until the shards have separate eviction lists for the caches that are not reloadable.
-    let reloadableCaches = Lock<Set<CacheIndex>?>(nil)
+    let retentions = Lock<[CacheIndex: Retention]>([:])  // Used only for lookups.
     package let removalHistory: RemovalHistory
     private let fixedMemory: PageSource.Reservation
     private let pages: PageSource
@@ -95,6 +95,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         lockedShards = .allocate(capacity: count)
         reader = StoreReader(plan: plan, fixed: fixed.base, arena: shared.arena)
         shared.budget.pointee.forceReserve(fixedBytes)
+        shared.budget.pointee.permanentBytes.store(fixedBytes, ordering: .relaxed)
         for number in 0..<count {
             let shard = plan.shard(
                 number,

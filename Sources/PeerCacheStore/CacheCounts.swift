@@ -8,6 +8,13 @@ struct CacheCounts: ~Copyable {
     private let bytes = Atomic<Int>(0)
     private let valueBytes = Atomic<Int>(0)
     private let evictions = Atomic<Int>(0)
+    private let reservedBytes = Atomic<Int>(0)
+
+    var currentReservedBytes: Int { reservedBytes.load(ordering: .relaxed) }
+
+    func addReserved(_ difference: Int) {
+        Self.add(difference, to: reservedBytes)
+    }
 
     var currentEvictions: Int { evictions.load(ordering: .relaxed) }
 

@@ -12,4 +12,6 @@ struct CacheState: ~Copyable {
     let isVersioned = Atomic<Bool>(false)
     /// How long values are kept after their TTL so that they can be served stale, in ticks of 64 ms.
     let staleWindow = Atomic(TickSpan.zero)
+    /// See ``ByteStore/takeLossCount(of:)``.
+    let unreportedLosses = Atomic<Int>(0)
 }

@@ -99,6 +99,14 @@ struct CacheTable: ~Copyable {
         return bytes
     }
 
+    func reservedBytes(_ cache: UInt16) -> Int {
+        var bytes = 0
+        for shard in 0..<shards {
+            bytes &+= counts(cache, shard: shard)?.pointee.currentReservedBytes ?? 0
+        }
+        return bytes
+    }
+
     func evictions(_ cache: UInt16) -> Int {
         var evictions = 0
         for shard in 0..<shards {

@@ -10,6 +10,7 @@ extension ByteStore {
         let pages = shared.arena.pointee.pageCounts
         var usedPages = 0
         var tombstoneBytes = 0
+        var reservedBytes = 0
         var orderBytes = 0
         var usage: [UInt16: CacheUsage] = [:]
         for number in 0..<shardCount {
@@ -19,6 +20,7 @@ extension ByteStore {
             }
             usedPages += recount.pages
             tombstoneBytes += recount.tombstoneBytes
+            reservedBytes += recount.reservedBytes
             orderBytes += recount.orderBytes
             for (cache, more) in recount.usage {
                 usage[cache, default: CacheUsage()].add(more)
@@ -35,6 +37,9 @@ extension ByteStore {
         }
         if shared.budget.pointee.tombstoneBytes.load(ordering: .relaxed) != tombstoneBytes {
             return "tombstone bytes do not match"
+        }
+        if shared.budget.pointee.reservedBytes.load(ordering: .relaxed) != reservedBytes {
+            return "reserved bytes do not match"
         }
         return checkCacheUsage(usage)
     }
@@ -57,6 +62,7 @@ extension Shard {
         var problem: String? = nil
         var pages = 0
         var tombstoneBytes = 0
+        var reservedBytes = 0
         var orderBytes = 0
         var usage: [UInt16: CacheUsage] = [:]
         /// The number of reachable items in each size class.
@@ -119,6 +125,7 @@ extension Shard {
         let state = entry.state
         let layout = layout(entry)
         recount.entries += 1
+        recount.reservedBytes += reservedBytes(of: entry)
         if state.expires {
             recount.expiring += 1
         }

@@ -8,12 +8,12 @@ extension Shard {
     /// Lock-free readers fall back to the shard's lock while a chunk is overwritten, so only chunks up to this size are reused.
     private static let inPlaceBytesMax = 256
 
-    /// Returns whether the write and the key's entry need short chunks of the same size class, and neither is a tombstone.
+    /// Returns whether the write and the key's entry need short chunks of the same size class, and belong in the same lists.
     /// - Parameter existing: The handle of the key's entry, or 0.
     func fitsInPlace(_ request: WriteRequest, existing: UInt32) -> Bool {
         guard existing != 0, !request.isTombstone else { return false }
         let entry = entries[existing]
-        guard !entry.state.isTombstone else { return false }
+        guard !entry.state.isTombstone, hasSameLists(request, as: entry) else { return false }
         let chunkBytes = request.layout.charge
         return chunkBytes <= Self.inPlaceBytesMax && chunkBytes == layout(entry).charge
     }

@@ -64,9 +64,10 @@ extension Shard {
             return .done(rejected, stamp)
         }
 
-        // A write that finds no room still needs a stamp, because discarding it removes the key's old value and raises the watermark.
+        let needsKeeping = isKept(request) && !request.isExpiredForAnyStamp
+        let exceededLimit = needsKeeping ? limitExceeded(by: request, replacing: existing, isAtOwner: stamp == nil) : nil
         var room = Room.unavailable
-        var isStorable = isWithinSizeLimits(request)
+        var isStorable = exceededLimit == nil && isWithinSizeLimits(request)
         if isStorable {
             isStorable = makeQuotaRoom(request, sparing: existing)
         }
@@ -84,6 +85,11 @@ extension Shard {
             }
         }
 
+        if needsKeeping, room == .unavailable, stamp == nil {
+            return .done(.full(exceededLimit ?? .store), .zero)
+        }
+
+        // Any other write that finds no room still needs a stamp, because discarding it removes the old value and raises the watermark.
         let chosenStamp = stamp ?? makeStamp(stampToExceed(request, existing: existing))
         guard let writeStamp = chosenStamp else {
             return .done(.aborted, .zero)
@@ -124,6 +130,9 @@ extension Shard {
                 } else {
                     .notStored
                 }
+            if cause == .notStored, request.isExplicit, isKept(request) {
+                recordLoss(in: cache)
+            }
             return discard(request, stamp: writeStamp, existing: existing, cause: cause)
         }
 
@@ -258,7 +267,7 @@ extension Shard {
 
         if state.isTombstone {
             tombstones.remove(handle, entries)
-        } else if request.isTombstone {
+        } else if request.isTombstone || !hasSameLists(request, as: entry) {
             order.removed(handle, entries)
         } else {
             overwritten.position = EvictionPosition(policyBits: state.bits, era: entry.era, cost: charge(entry))

@@ -126,8 +126,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         switch reason {
         case .evicted:
-            counts.evictions += 1
-            shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.addEviction()
+            countEviction(from: entry.cache)
         case .expired, .due:
             counts.expiries += 1
         case .collected:
@@ -136,6 +135,11 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
             break
         }
         remove(handle, reason)
+    }
+
+    mutating func countEviction(from cache: UInt16) {
+        counts.evictions += 1
+        shared.caches.pointee.counts(cache, shard: number)?.pointee.addEviction()
     }
 
     /// Unlinks an entry from all data structures and frees its memory. Every entry leaves the shard through this method, unless it is
@@ -176,6 +180,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
             shared.budget.pointee.tombstoneBytes.wrappingAdd(bytes, ordering: .relaxed)
         }
         shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.add(bytes: bytes, isTombstone: isTombstone, sign: sign)
+        accountReserved(entry, sign: sign)
     }
 
     func charge(_ entry: EntryRef) -> Int {

@@ -64,6 +64,8 @@ package enum ReadResult: Hashable, Sendable {
 package enum WriteKind: Hashable, Sendable {
     case explicit
     case fill
+    /// A written value from a transfer.
+    case transferred
     /// A loaded value from a transfer. It is admitted like an explicit write, because this store has not seen its reads.
     case transferredFill
 }
@@ -80,4 +82,6 @@ package enum WriteResult: Hashable, Sendable {
     case notReplica
     /// The caller declined to create a stamp, and the store is unchanged.
     case aborted
+    /// There is no room for a kept value that had no stamp yet (see ``Retention``). The key is unchanged.
+    case full(MemoryLimit)
 }

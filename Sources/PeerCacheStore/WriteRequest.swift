@@ -55,11 +55,14 @@ struct WriteRequest {
         }
     }
 
-    /// See ``EntryInfo/isLoaded``.
-    var isLoaded: Bool {
-        guard case .value(_, _, let kind) = content else { return false }
-        return kind != .explicit
+    /// This is `nil` unless the write stores a value.
+    var kind: WriteKind? {
+        guard case .value(_, _, let kind) = content else { return nil }
+        return kind
     }
+
+    /// See ``EntryInfo/isLoaded``.
+    var isLoaded: Bool { kind == .fill || kind == .transferredFill }
 
     /// The upper half of the key's hash, which is the only part that the store keeps.
     var hash: UInt32 { id.storedHash }

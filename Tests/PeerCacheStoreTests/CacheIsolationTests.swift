@@ -142,7 +142,7 @@ import Testing
     {
         let shop = try Shop(policy: policy, shards: shards)
         shop.fill(0..<1_500, in: shop.sessions)
-        try shop.store.setReloadable(shop.products)
+        try shop.store.setRetention(.reloadable, of: shop.products)
         shop.fill(2_000..<30_000, in: shop.products)
         #expect(shop.store.evictions(of: shop.products) > 10_000)
         #expect(shop.store.usage(of: shop.sessions).entries == 1_500)
@@ -151,7 +151,7 @@ import Testing
 
     @Test(arguments: PolicyKind.allCases) func sessionsAreProtectedUpToHalfOfTheValues(policy: PolicyKind) throws {
         let shop = try Shop(policy: policy)
-        try shop.store.setReloadable(shop.products)
+        try shop.store.setRetention(.reloadable, of: shop.products)
         shop.fill(0..<10_000, in: shop.sessions)
         shop.fill(10_000..<40_000, in: shop.products)
         let sessions = shop.store.usage(of: shop.sessions).bytes
@@ -161,7 +161,7 @@ import Testing
 
     @Test func quotaCanBeAddedAndRemovedWhileValuesAreProtected() throws {
         let shop = try Shop()
-        try shop.store.setReloadable(shop.products)
+        try shop.store.setRetention(.reloadable, of: shop.products)
         shop.fill(0..<500, in: shop.sessions)
         for (round, quota) in [2 << 20, nil].enumerated() {
             for cache in [shop.sessions, shop.products] {

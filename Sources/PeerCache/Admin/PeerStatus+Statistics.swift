@@ -56,7 +56,7 @@ extension PeerStatus.Cache {
             entries: usage.entries,
             bytes: usage.bytes,
             evictions: delta.evictions,
-            isIrreplaceable: cache.descriptor.kind == .cacheOnly || holdsSecrets,
+            isIrreplaceable: !cache.descriptor.hasLoader && (cache.descriptor.kind == .cacheOnly || holdsSecrets),
             keysAreSecret: cache.descriptor.keysAreSecret,
             failure: failure,
             costs: costs,

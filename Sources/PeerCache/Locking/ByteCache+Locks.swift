@@ -5,6 +5,9 @@ extension ByteCache {
     /// Whether the cache is strict, in which case it supports only reads and plain writes.
     package var isStrict: Bool { cache.descriptor.options.quorumSizes != nil }
 
+    /// Whether the cache is cache-only, in which case it can refuse a value for lack of room.
+    package var isCacheOnly: Bool { cache.descriptor.kind == .cacheOnly }
+
     /// Throws if the cache is strict, with the same error as ``change(_:_:)``.
     package func rejectIfStrict() throws {
         if isStrict {

@@ -14,7 +14,7 @@ extension CachePeer {
         }
         if descriptor.isReloadable {
             // Without room for this, the entries are only evicted later.
-            try? engine.store.setReloadable(index)
+            try? engine.store.setRetention(.reloadable, of: index)
         }
 
         var definition = CacheDefinition(

@@ -53,6 +53,7 @@ extension CachePeer {
 
     /// Reports the metrics, and warns about refused loads at most once per minute.
     private func report() {
+        reportLostValues()
         metrics.loopProbe.probe(eventLoopGroup)
         metrics.reporter?.report(statistics)
         for cache in engine.caches.onePerName {
@@ -65,6 +66,20 @@ extension CachePeer {
                     LogKey.cache.rawValue: "\(cache.baseName)", LogKey.loadsRefused.rawValue: "\(refused)",
                     LogKey.loadersRunning.rawValue: "\(engine.loaders.count)",
                 ]
+            )
+        }
+    }
+
+    /// Counts the cache-only values from other peers that found no room, and logs an error at most once per minute for each cache.
+    private func reportLostValues() {
+        for cache in engine.caches.all {
+            let count = engine.store.takeLossCount(of: cache.index)
+            guard count > 0 else { continue }
+            cluster.counters.add(.valuesLost, UInt64(count))
+            guard lostValuesLog.admits(cache.baseName) else { continue }
+            logger.error(
+                "No room for cache-only values from another peer, so they may be lost; raise `memory` on all instances, or run more",
+                metadata: [LogKey.cache.rawValue: "\(cache.baseName)"]
             )
         }
     }

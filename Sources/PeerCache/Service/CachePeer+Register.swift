@@ -64,6 +64,7 @@ extension CachePeer {
             logRefusal(of: cache.baseName, failure)
         }
         guard isNew else { return cache }
+        cache.descriptor.applyRetention(in: engine.store)
         // The new cache does not send invalidations for the values that other peers have near-cached from the cache that it replaces.
         if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
             engine.coherence.invalidateAll()

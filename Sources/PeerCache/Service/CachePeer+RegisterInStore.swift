@@ -42,9 +42,6 @@ extension CachePeer {
             if let memoryMax = options.memoryMax {
                 try engine.store.setQuota(index, memoryMax.bytes)
             }
-            if let share = ProtectedShare.forCache(named: name) {
-                try engine.store.protect(index, in: share)
-            }
             return index
         } catch {
             throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))")

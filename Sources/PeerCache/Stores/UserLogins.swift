@@ -70,6 +70,16 @@ struct UserLogins: Sendable {
 
     /// Lists a ticket's generation as revoked.
     func recordRevocation(of ticket: LoginTicket) async throws {
+        do {
+            try await appendToRevocations(ticket)
+        } catch let error as PeerCacheError where error.code == .storeFull {
+            // A cache that refuses new values still takes an empty one, and lets it grow.
+            _ = try await cache.setIfAbsent(Self.revocationsKey(for: ticket.userHash), ByteBuffer(), ttl: Self.revocationsTTL)
+            try await appendToRevocations(ticket)
+        }
+    }
+
+    private func appendToRevocations(_ ticket: LoginTicket) async throws {
         try await cache.change(Self.revocationsKey(for: ticket.userHash)) { list in
             let earlier = list.map { Array($0.value.readableBytesView) } ?? []
             let generations = earlier + ticket.generation

@@ -45,7 +45,29 @@ extension CacheDescriptor {
     }
 
     /// Whether a write that is refused as too large removes the key, because a miss is then better than the outdated value.
-    var removesValueOnOversizedWrite: Bool { isReloadable || kind == .bestEffort }
+    var removesValueOnOversizedWrite: Bool { isReloadable }
+
+    /// Tells the store what it may do with this cache's values when it is full.
+    package func applyRetention(in store: ByteStore) {
+        guard failure == nil else { return }
+        // The store may have no room to record it. The next tick then tries again.
+        try? store.setRetention(retention(in: store), of: index)
+    }
+
+    private func retention(in store: ByteStore) -> Retention {
+        if isReloadable {
+            return .reloadable
+        }
+        switch kind {
+        case .cacheOnly where !hasBackingStore:
+            return failsClosed ? .kept : .keptUnlessLoaded
+        // Only rate limiters are such caches. If other caches could evict their counts, a client could reset its limit.
+        case .bestEffort where store.hasQuota(index):
+            return .selfEvicting
+        case .reloadable, .cacheOnly, .bestEffort, .strict:
+            return .evictable
+        }
+    }
 
     /// The entries that this peer drops if it may have missed invalidations, or `nil` if it keeps them all.
     var dropScope: ByteStore.DropScope? {

@@ -176,6 +176,10 @@ extension KeyOwner {
         if isBlocked {
             return Stored(step: .refuse)
         }
+        if case .full(let limit) = result {
+            // An outdated update is computed again, and may then need no room.
+            return decision.isOutdated(by: entries.knownStamp(key)) ? Stored(step: .conflict) : Stored(step: .refuse, exceededLimit: limit)
+        }
         if stamp > .zero {
             for observer in observers {
                 observer.stored(OwnedKey(key, of: cache))

@@ -42,6 +42,8 @@ extension KeyOwner {
     package struct Stored {
         /// The next step, such as replicating the write or rejecting the request.
         package var step: OwnerWrite.Step
+        /// This is set if the write was refused for lack of room, so that a retry would not help.
+        package var exceededLimit: MemoryLimit?
         package var stamp = Stamp.zero
         /// The key's replicas, apart from this peer.
         var others: [PeerID] = []

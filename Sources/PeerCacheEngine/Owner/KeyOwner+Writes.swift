@@ -21,6 +21,7 @@ extension KeyOwner {
     /// Performs a write, and waits for as many replica acknowledgements as it needs.
     /// - Parameter deadline: The deadline of a caller in this process.
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged the write, or if the lease lapsed meanwhile.
+    ///   `.storeFull` if a caller in this process has written a value for which there is no room.
     package func write(
         _ write: Write,
         to key: HashedKey,
@@ -30,6 +31,9 @@ extension KeyOwner {
         let updateLock = write.versionedValue?.updateLock
         var stored = await updateQueue.write(key.bytes, updateLock: updateLock, until: deadline?.time ?? .distantFuture) {
             begin(write, to: key)
+        }
+        if let limit = stored.exceededLimit, write.isCallerLocal, !write.staysInRegion {
+            throw cache.storeFullError(limit, on: cluster.me)
         }
         if stored.status == .ok {
             if stored.confirmationCount == 0 {

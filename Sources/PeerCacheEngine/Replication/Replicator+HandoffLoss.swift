@@ -1,5 +1,12 @@
-/// Counts the values that are lost if a leaving peer stops before its handoff has finished.
+/// Counts and reports the values that are lost if a leaving peer stops before its handoff has finished.
 extension Replicator {
+    package struct HandoffLoss {
+        package var total = 0
+        /// The values that no data source can restore, including best-effort ones.
+        package var unreloadable = 0
+        package var cacheOnly = 0
+    }
+
     /// Starts to collect ``HandoffReceipts``. Call it before this peer announces that it is leaving.
     package func beginHandoff() {
         let receipts = HandoffReceipts(leaving: cluster.routing.placement)
@@ -26,25 +33,47 @@ extension Replicator {
 
     /// Counts the values of primary-backup caches that neither a remaining peer nor the tier is known to have.
     /// This reads every slot that has such values.
-    package func countUnreplicatedValues(ignoring cacheNames: Set<String>) -> (total: Int, cacheOnly: Int) {
-        guard let receipts = handoffReceipts.withLock({ $0 }) else { return (0, 0) }
+    package func countUnreplicatedValues(ignoring cacheNames: Set<String>) -> HandoffLoss {
+        guard let receipts = handoffReceipts.withLock({ $0 }) else { return HandoffLoss() }
         let routing = cluster.routing
         let primaryBackupCaches = caches.all.filter { !$0.descriptor.isStrict && !cacheNames.contains($0.name) }
-        let cacheOnlyIndices = primaryBackupCaches.filter(\.descriptor.holdsLastCopies).map(\.index)
-        var total = 0
-        var cacheOnly = 0
+        let unreloadableIndices = primaryBackupCaches.filter(\.descriptor.holdsLastCopies).map(\.index)
+        let cacheOnlyIndices = primaryBackupCaches.filter { $0.descriptor.kind == .cacheOnly }.map(\.index)
+        var loss = HandoffLoss()
         for slot in Slot.all where hasReplica(slot) && !store.isEmpty(slot) {
             let lostCaches = primaryBackupCaches.filter { cache in
                 !receipts.isStoredElsewhere(slot, cache: cache.index, copies: cache.descriptor.options.copies, in: routing)
             }
             for value in localValues(in: slot, of: lostCaches.map(\.index)) where !isInTier(value) {
-                total += 1
+                loss.total += 1
+                if unreloadableIndices.contains(value.key.cache) {
+                    loss.unreloadable += 1
+                }
                 if cacheOnlyIndices.contains(value.key.cache) {
-                    cacheOnly += 1
+                    loss.cacheOnly += 1
                 }
             }
         }
-        return (total, cacheOnly)
+        return loss
+    }
+
+    /// Has the remaining members count the lost cache-only values, because this peer's metrics will not be scraped again.
+    package func report(_ loss: HandoffLoss) {
+        guard loss.cacheOnly > 0 else { return }
+        let body = withUnsafeBytes(of: UInt32(clamping: loss.cacheOnly).bigEndian) { Array($0) }
+        for member in cluster.routing.reachableMembers where member != cluster.me {
+            cluster.post(Message(.reportLoss, body: body), to: member)
+        }
+    }
+
+    func serveLossReport(_ message: IncomingMessage) {
+        guard message.body.count == MemoryLayout<UInt32>.size else {
+            message.reply.reject(.malformed)
+            return
+        }
+        let count = UInt32(bigEndian: message.body.loadUnaligned(as: UInt32.self))
+        cluster.counters.add(.valuesLost, UInt64(count))
+        message.reply.send(.ok)
     }
 
     private struct LocalValue {

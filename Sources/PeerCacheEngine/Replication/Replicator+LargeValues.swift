@@ -49,10 +49,13 @@ extension Replicator {
             }
             // A newer value may have been written, and the response does not tell.
             let isLoaded = deferred.isLoaded && found.stamp == deferred.stamp
-            cache.entries.applyReplicated(found, as: key, ttl: ttl, kind: isLoaded ? .transferredFill : .explicit)
+            cache.entries.applyReplicated(found, as: key, ttl: ttl, kind: isLoaded ? .transferredFill : .transferred)
             return found.bytes.readableBytes
         }
 
+        if case .refused = fetched {
+            store.recordLoss(of: id)
+        }
         dropEntry(olderThan: deferred, id: id, watermark: deferred.stamp)
         store.recordFailedTransfer(of: id, now: cluster.clock.tick())
         return 0

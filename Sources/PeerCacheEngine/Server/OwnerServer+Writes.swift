@@ -26,6 +26,10 @@ extension OwnerServer {
             write.caller = reply.connection.peer
         }
         @Sendable func respond(_ stored: KeyOwner.Stored) {
+            if let limit = stored.exceededLimit {
+                reply.send(.full(limit))
+                return
+            }
             switch stored.status {
             case .notOwner:
                 reply.send(cluster.notOwner(because: keyOwner.writeRefusalReason(for: key)))

@@ -107,6 +107,8 @@ final class RequestServer: MessageHandler {
         case .acknowledgeInvalidations(let number):
             coherence.catchUp(through: number, of: reply.connection.peer)
             reply.send(.ok)
+        case .reportLoss:
+            replicator.serveLossReport(message)
         case .reportReads:
             if let cache = caches[message.cache] {
                 cache.entries.store.noteReads(message.body, in: cache.index)

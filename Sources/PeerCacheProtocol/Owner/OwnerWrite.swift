@@ -5,7 +5,7 @@ package import PeerCacheStore
 /// pure state machine.
 package struct OwnerWrite: Sendable {
     package enum Step: Hashable, Sendable {
-        /// This peer does not serve the slot. Nothing was written, and the caller retries.
+        /// Nothing was written, because this peer does not serve the slot or has no room.
         case refuse
         /// The write is stored. Send it to the replicas, and respond when `confirmations` of them have acknowledged it. If `isRequired` is
         /// true and too few replicas acknowledge it, the caller cannot know whether the write will last.
@@ -83,6 +83,12 @@ package struct OwnerWrite: Sendable {
         return stamp
     }
 
+    /// Whether this is an update whose key has changed since it was read.
+    package func isOutdated(by known: Stamp) -> Bool {
+        guard case .unchanged(let expectedStamp) = condition else { return false }
+        return expectedStamp != known
+    }
+
     /// Whether the owner may acknowledge a write after waiting for the replicas. Returns `false` if the lease lapsed during the wait,
     /// because a new owner may have taken over the slot before the write reached the replicas.
     package static func mayAcknowledge(storedIn generation: UInt64, current: UInt64, holdsLease: Bool) -> Bool {
@@ -94,7 +100,7 @@ package struct OwnerWrite: Sendable {
         switch result {
         case .aborted:
             return rejection
-        case .notReplica:
+        case .notReplica, .full:
             return .refuse
         case .superseded:
             return .superseded

@@ -2,10 +2,11 @@
 package enum CacheKind: Hashable, Sendable {
     /// A data source can restore the values, so they are evicted first, and dropped if they may be stale.
     case reloadable
-    /// The cache has the only copy of the values, so a write waits for a replica, and a fault is never reported as a miss.
+    /// The cache has the only copy of the values, so a write waits for a replica, a fault is never reported as a miss, and a full store
+    /// refuses new keys.
     case cacheOnly
     /// The values have no other source, but their users expect to lose some, as on a Redis server that evicts. They are replicated like
-    /// reloadable values, and kept like cache-only ones. Redis databases and rate limiters have this kind. It has no public preset.
+    /// reloadable values, but evicted after them. Redis databases and rate limiters have this kind. It has no public preset.
     case bestEffort
     /// Every read and write must reach a quorum.
     case strict(QuorumSizes)

@@ -73,6 +73,8 @@ package enum RequestKind: UInt32, Sendable {
     case acknowledgeInvalidations = 53
     /// Offers a reader the value that has replaced its near-cache entry. No response is sent.
     case offerNear = 54
+    /// Tells a member how many cache-only values the leaving sender has failed to hand off. The payload is a big-endian `UInt32`.
+    case reportLoss = 55
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
     /// Locks and reads the keys in a ``WireKeys`` for a transaction. If `transaction` is zero, the keys are read without locking. The
@@ -165,6 +167,8 @@ extension RequestKind: CustomStringConvertible {
             "renewLease"
         case .reportReads:
             "noteReads"
+        case .reportLoss:
+            "reportLoss"
         case .renewNear:
             "renewNear"
         case .acknowledgeInvalidations:

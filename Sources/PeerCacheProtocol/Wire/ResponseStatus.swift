@@ -116,6 +116,8 @@ extension ResponseStatus {
                 .notReplica
             case .aborted:
                 .tooLate
+            case .full:
+                .overloaded
             }
     }
 }

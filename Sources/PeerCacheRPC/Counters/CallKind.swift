@@ -22,7 +22,7 @@ package enum CallKind: Int, CaseIterable, Sendable {
                 .copy
             case .slotReport, .pull, .compare, .invalidateBuckets, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear:
                 .move
-            case .openTunnel, .retireCache:
+            case .openTunnel, .retireCache, .reportLoss:
                 .move
             case .seal, .quorumRead, .quorumStore:
                 .vote

@@ -212,7 +212,8 @@ struct AtomicRunner {
         return nil
     }
 
-    /// Writes all keys, even if one of the writes fails, and returns the first error.
+    /// Writes all keys, even if one of the writes fails, and returns the first error. The exception is a value that a full cache-only
+    /// database refuses. No key is removed then, because `RENAME` would otherwise lose the value.
     ///
     /// To avoid a deadlock, two kinds of keys are written last: keys in strict caches, and keys whose lock was lost. Their writes may wait
     /// for a placement change. The placement change in turn waits until all other keys are written and unlocked. If the waiting writes
@@ -220,8 +221,7 @@ struct AtomicRunner {
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }
         let lost = Lock<[DatabaseKey]>([])
-        let ordered = Array(keys.subtracting(strict)) + Array(strict)
-        let lockedError = await forEach(ordered) { key in
+        let writeIfLocked: @Sendable (DatabaseKey) async throws -> Void = { key in
             let isOverwrite = space.states[key]?.isOverwritten == true
             let change = space.change(of: key)
             let isWritten = try await locks[key.database]?.writeIfLocked(change, to: key.bytes, isOverwrite: isOverwrite)
@@ -229,11 +229,19 @@ struct AtomicRunner {
                 lost.withLock { $0.append(key) }
             }
         }
+
+        let refusable = keys.filter { server.store($0.database).isCacheOnly && space.change(of: $0) != .remove }
+        let refusableError = await forEach(Array(refusable), writeIfLocked)
+        if (refusableError as? PeerCacheError)?.code == .storeFull {
+            return refusableError
+        }
+        let ordered = Array(keys.subtracting(strict).subtracting(refusable)) + Array(strict)
+        let lockedError = await forEach(ordered, writeIfLocked)
         let lostKeys = lost.withLock { $0 }
         let fallbackError = await forEach(lostKeys) { key in
             try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
         }
-        return lockedError ?? fallbackError
+        return refusableError ?? lockedError ?? fallbackError
     }
 
     /// Calls `write` for each key in order, with limited concurrency, and returns the first error.

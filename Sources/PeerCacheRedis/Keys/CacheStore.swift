@@ -101,6 +101,7 @@ final class CacheStore: KeyStore {
     }
 
     var isStrict: Bool { cache.isStrict }
+    var isCacheOnly: Bool { cache.isCacheOnly }
 
     func refuseIfStrict() throws {
         try cache.rejectIfStrict()

@@ -17,6 +17,8 @@ extension CommandError {
             switch error.code {
             case .overloaded, .quorumUnavailable, .peerUnreachable, .notRunning, .shuttingDown:
                 self.init("TRYAGAIN \(error.message)")
+            case .storeFull:
+                self.init("OOM \(error.message)")
             default:
                 self.init("ERR \(error.message)")
             }

@@ -32,6 +32,8 @@ protocol KeyStore: Sendable {
 
     /// Whether this is a strict (quorum) cache, which supports only reads and plain writes.
     var isStrict: Bool { get }
+    /// Whether a write can be refused for lack of room.
+    var isCacheOnly: Bool { get }
     /// Throws if the cache is strict. The error is the same one that ``change(_:_:)`` throws in a strict cache.
     func refuseIfStrict() throws
     /// Locks and reads the keys, which must be distinct. Call this inside `LockedKeys.retrying`.

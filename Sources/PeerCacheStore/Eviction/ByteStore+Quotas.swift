@@ -9,15 +9,14 @@ extension ByteStore {
     ///
     /// A quota is an upper limit and reserves nothing, so other caches can still evict this cache's values. While writes are in progress,
     /// the cache may exceed its quota by one entry per write. A value that is larger than the quota is not stored.
+    /// Kept values are not evicted. Their quota limits the ``Admission`` of further values instead.
     /// - Parameter bytes: The quota, or `nil` to remove it. Values below ``quotaMin`` are raised to that minimum.
     /// - Throws: If 64 caches already have a quota, or if there is no room. The store is then unchanged.
     /// - Complexity: O(entries) under each shard's lock if a quota is added or removed, and otherwise O(evicted entries).
     package func setQuota(_ cache: CacheIndex, _ bytes: Int?) throws(StoreError) {
         guard let cacheState = shared.caches.pointee.state(cache.value) else { return }
         try quotas.withLock { (quotas) throws(StoreError) in
-            // A protected cache has its own eviction lists with or without a quota.
-            let keepsOwnSet = isProtected(cache)
-            let charge = keepsOwnSet ? 0 : shardCount * EvictionOrder.setCharge
+            let charge = shardCount * EvictionOrder.setCharge
             let hasQuota = quotas.contains(cache.value)
             if let bytes {
                 if !hasQuota {
@@ -26,25 +25,27 @@ extension ByteStore {
                     }
                     try reserveFixed(charge)
                     quotas.append(cache.value)
-                    if !keepsOwnSet {
-                        addEvictionSets(for: cache.value)
-                    }
+                    addEvictionSets(for: cache.value)
                 }
                 cacheState.pointee.quota.store(max(Self.quotaMin, bytes), ordering: .relaxed)
             } else {
-                if hasQuota, !keepsOwnSet {
+                if hasQuota {
                     removeEvictionSets(of: cache.value)
                 }
                 cacheState.pointee.quota.store(0, ordering: .relaxed)
                 if hasQuota {
                     quotas.removeAll { $0 == cache.value }
-                    shared.budget.pointee.release(charge)
+                    releaseFixed(charge)
                 }
             }
         }
         // Spread the evictions over the shards first. The second call removes what rounding or concurrent writes have left.
         evictEvenly(cache.value)
         enforceQuota(cache.value, from: 0)
+    }
+
+    package func hasQuota(_ cache: CacheIndex) -> Bool {
+        shared.caches.pointee.quota(cache.value) != nil
     }
 
     /// Moves a cache's values into eviction lists of their own, in every shard.

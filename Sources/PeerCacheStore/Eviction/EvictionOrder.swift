@@ -2,9 +2,9 @@ internal import PeerCacheCore
 
 /// Decides which value of a shard is evicted next. It also tracks the age of the oldest value and the causes of removals.
 ///
-/// Values are kept in *sets* of eviction lists. By default, all caches share one set. A cache with a quota or a ``ProtectedShare`` has its
-/// own set. If any cache is marked as reloadable, the non-reloadable caches move to a separate shared set, so that their values can be
-/// evicted last. See `protocol.md, "Isolation of caches"`.
+/// Values are kept in *sets* of eviction lists. By default, all caches share one set, and a cache with a quota has its own. If any cache is
+/// reloadable, the other caches move to a separate shared set, so that their values can be evicted last. The kept values of all caches (see
+/// ``Retention``) are in one more set, from which nothing is evicted. See `protocol.md, "Isolation of caches"`.
 struct EvictionOrder: ~Copyable {
     /// The size of ``eraStartTimes``, which holds one start time for each era of the ``EraClock``.
     private static let eraBytes = EraClock.eraCount * MemoryLayout<Tick>.stride
@@ -23,14 +23,12 @@ struct EvictionOrder: ~Copyable {
     private var setCaches: [UInt16] = []
     /// A special cache index in ``setCaches``. It stands for the set that is shared by all non-reloadable caches without a quota.
     private static let nonReloadable = UInt16.max
-    /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
-    private var reloadable: [Bool] = []
-    /// Whether reloadable values are evicted first. This is the case while non-reloadable values take at most half of the shard.
+    /// A special cache index in ``setCaches``. It stands for the set of all kept values.
+    private static let kept = UInt16.max - 1
+    /// The retention of each cache, by cache index. The caches beyond its end are evictable.
+    private var retentions: [Retention] = []
+    /// Whether reloadable values are evicted first. This is the case while they take at least half of the unreserved memory.
     private(set) var evictsReloadableFirst = false
-    /// The protected share of each cache, by cache index. The array is empty until the first cache is protected.
-    private var shares: [ProtectedShare?] = []
-    /// The store's memory limit divided by the number of shards. It only matters if a cache is protected.
-    var shardLimit = 0
     var removalCauses: RemovalCauseTable
     /// The position of the set with the least recently used value. It is refreshed periodically, and only matters with several sets.
     private var oldestPosition = 0
@@ -116,12 +114,12 @@ struct EvictionOrder: ~Copyable {
     }
 
     /// Chooses a victim from the set that has the least recently used value. A quota does not reserve memory for its cache, so the victim
-    /// may come from a cache that is below its quota. Protected sets are skipped.
+    /// may come from a cache that is below its quota. Reserved sets are skipped.
     private mutating func victimOfSets(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         guard let first = oldestSet(entries) else { return 0 }
         for step in 0..<setCount {
             let position = (first + step) % setCount
-            guard !isProtected(set: position) else { continue }
+            guard !isReserved(set: position) else { continue }
             let victim = sets[position].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
             if victim != 0 {
                 return victim
@@ -137,20 +135,19 @@ struct EvictionOrder: ~Copyable {
     }
 
     /// Returns the position of the set to evict from, which is the set with the least recently used value. Non-reloadable sets are skipped
-    /// while ``evictsReloadableFirst`` is set. The result is cached for 64 calls. It is `nil` if all sets are empty or protected.
+    /// while ``evictsReloadableFirst`` is set. The result is cached for 64 calls. It is `nil` if all sets are empty or reserved.
     private mutating func oldestSet(_ entries: EntryMemory) -> Int? {
         callsUntilRefresh -= 1
         if callsUntilRefresh > 0, hasEvictableValue(set: oldestPosition) {
             return oldestPosition
         }
         callsUntilRefresh = Self.callsPerRefresh
-        let usage = shareUsage()
-        evictsReloadableFirst = isMostlyReloadable(usage: usage)
+        evictsReloadableFirst = isMostlyReloadable
 
         var oldestTime: Tick?
         for position in 0..<setCount {
             let handle = sets[position].oldest
-            guard handle != 0, !isProtected(set: position, usage: usage) else { continue }
+            guard handle != 0, !isReserved(set: position) else { continue }
             if evictsReloadableFirst, !isReloadable(set: position) {
                 continue
             }
@@ -166,14 +163,14 @@ struct EvictionOrder: ~Copyable {
 
     private func hasEvictableValue(set position: Int) -> Bool {
         guard position < setCount, sets[position].oldest != 0 else { return false }
-        return !isProtected(set: position)
+        return !isReserved(set: position)
     }
 
-    /// Returns whether reloadable values take at least half of the memory of the unprotected sets.
-    private func isMostlyReloadable(usage: ProtectedShare.Usage) -> Bool {
+    /// Whether reloadable values take at least half of the memory of the unreserved sets.
+    private var isMostlyReloadable: Bool {
         var reloadableCost = 0
         var otherCost = 0
-        for position in 0..<setCount where !isProtected(set: position, usage: usage) {
+        for position in 0..<setCount where !isReserved(set: position) {
             if isReloadable(set: position) {
                 reloadableCost += sets[position].cost
             } else {
@@ -198,43 +195,6 @@ struct EvictionOrder: ~Copyable {
         return sets[position].oldest
     }
 
-    // MARK: Protected shares
-
-    /// Adds a cache to a share. Unless the cache already has its own set, the caller must have reserved ``setCharge`` bytes.
-    mutating func protect(_ cache: UInt16, in share: ProtectedShare, _ entries: EntryMemory) {
-        if !hasSet(of: cache) {
-            addSet(for: cache, entries)
-        }
-        while shares.count <= Int(cache) {
-            shares.append(nil)
-        }
-        shares[Int(cache)] = share
-    }
-
-    func share(of cache: UInt16) -> ProtectedShare? {
-        Int(cache) < shares.count ? shares[Int(cache)] : nil
-    }
-
-    private func shareOfSet(_ position: Int) -> ProtectedShare? {
-        position == 0 ? nil : share(of: setCaches[position - 1])
-    }
-
-    private func shareUsage() -> ProtectedShare.Usage {
-        var usage = ProtectedShare.Usage()
-        for position in 0..<setCount {
-            guard let share = shareOfSet(position) else { continue }
-            usage[share] += sets[position].cost
-        }
-        return usage
-    }
-
-    /// Returns whether a set belongs to a group that fits into its share. Pass `usage` to avoid computing it again for each set.
-    private func isProtected(set position: Int, usage: ProtectedShare.Usage? = nil) -> Bool {
-        guard let share = shareOfSet(position) else { return false }
-        let currentUsage = usage ?? shareUsage()
-        return currentUsage[share] <= share.bytes(of: shardLimit)
-    }
-
     // MARK: Quotas
 
     var setCount: Int { setCaches.count + 1 }
@@ -243,8 +203,10 @@ struct EvictionOrder: ~Copyable {
         if setCaches.isEmpty {
             return 0
         }
-        let cache = entries[handle].cache
-        return ownPosition(of: cache) ?? sharedPosition(of: cache)
+        let entry = entries[handle]
+        let cache = entry.cache
+        let owner = retention(of: cache).keeps(entry) ? Self.kept : cache
+        return ownPosition(of: owner) ?? sharedPosition(of: cache)
     }
 
     /// Returns the position of a cache's own set, or `nil` if it has none.
@@ -255,7 +217,7 @@ struct EvictionOrder: ~Copyable {
 
     /// Returns the position of the shared set that a cache uses while it has no set of its own.
     private func sharedPosition(of cache: UInt16) -> Int {
-        if isReloadable(cache) {
+        if retention(of: cache) == .reloadable {
             return 0
         }
         return ownPosition(of: Self.nonReloadable) ?? 0
@@ -314,38 +276,74 @@ struct EvictionOrder: ~Copyable {
     /// The bytes charged for each additional set of lists.
     static let setCharge = MallocSize.charge(MemoryLayout<EvictionPolicy>.stride)
 
-    // MARK: Reloadable values
+    // MARK: Retention
 
-    private func isReloadable(_ cache: UInt16) -> Bool {
-        Int(cache) < reloadable.count && reloadable[Int(cache)]
+    func retention(of cache: UInt16) -> Retention {
+        Int(cache) < retentions.count ? retentions[Int(cache)] : .evictable
     }
 
     private func isReloadable(set position: Int) -> Bool {
-        position == 0 ? !reloadable.isEmpty : isReloadable(setCaches[position - 1])
+        position == 0 ? hasSet(of: Self.nonReloadable) : retention(of: setCaches[position - 1]) == .reloadable
     }
 
-    /// Marks a cache's values as reloadable. The first call adds a set of lists, so the caller must have reserved ``setCharge`` bytes.
-    mutating func setReloadable(_ cache: UInt16, _ entries: EntryMemory) {
-        let source = sharedPosition(of: cache)
-        let isFirst = reloadable.isEmpty
-        while reloadable.count <= Int(cache) {
-            reloadable.append(false)
-        }
-        reloadable[Int(cache)] = true
-        callsUntilRefresh = 0
-        if isFirst {
-            appendSet(for: Self.nonReloadable)
-            move(from: 0, to: setCount - 1, entries) { $0 != cache }
-        } else if source != 0 {
-            move(from: source, to: 0, entries) { $0 == cache }
+    /// Returns whether other caches must not evict from a set.
+    private func isReserved(set position: Int) -> Bool {
+        guard position > 0 else { return false }
+        let owner = setCaches[position - 1]
+        return owner == Self.kept || retention(of: owner) == .selfEvicting
+    }
+
+    /// Returns the shared set that must exist once any cache has this retention.
+    private static func requiredSet(for retention: Retention) -> UInt16? {
+        switch retention {
+        case .reloadable:
+            nonReloadable
+        case .kept, .keptUnlessLoaded:
+            kept
+        case .evictable, .selfEvicting:
+            nil
         }
     }
 
-    /// Undoes ``setReloadable(_:_:)``.
-    mutating func clearReloadable(_ cache: UInt16, _ entries: EntryMemory) {
-        reloadable[Int(cache)] = false
+    /// Returns whether ``setRetention(_:of:_:)`` would add a set, for which the caller must have reserved ``setCharge`` bytes.
+    func needsSet(for retention: Retention) -> Bool {
+        guard let owner = Self.requiredSet(for: retention) else { return false }
+        return !hasSet(of: owner)
+    }
+
+    /// Changes the retention of a cache whose values are not in any list.
+    mutating func setRetention(_ retention: Retention, of cache: UInt16, _ entries: EntryMemory) {
+        if let owner = Self.requiredSet(for: retention), !hasSet(of: owner) {
+            appendSet(for: owner)
+            if owner == Self.nonReloadable {
+                move(from: 0, to: setCount - 1, entries) { _ in true }
+            }
+        }
+        while retentions.count <= Int(cache) {
+            retentions.append(.evictable)
+        }
+        retentions[Int(cache)] = retention
         callsUntilRefresh = 0
-        move(from: 0, to: sharedPosition(of: cache), entries) { $0 == cache }
+    }
+
+    /// Returns a cache's values with their queues. The values of each list are ordered from oldest to newest.
+    func values(of cache: UInt16, _ entries: EntryMemory) -> [(handle: UInt32, queue: UInt8)] {
+        var values: [(handle: UInt32, queue: UInt8)] = []
+        for list in lists {
+            var handle = list.back
+            while handle != 0 {
+                if entries[handle].cache == cache {
+                    values.append((handle, list.queue))
+                }
+                handle = entries[handle].newer
+            }
+        }
+        return values
+    }
+
+    /// Puts back a value that ``values(of:_:)`` has listed, and that the caller has removed since.
+    mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: EntryMemory) {
+        sets[position(handle, entries)].adopt(handle, queue: queue, entries)
     }
 
     // MARK: Memory

@@ -125,7 +125,7 @@ extension Shard {
     private mutating func hasVictim(sparing spared: UInt32) -> Bool {
         let sparedCount = spared == 0 ? 0 : 1
         guard counts.entries > sparedCount else { return false }
-        // All values may be protected.
+        // All values may be reserved.
         return order.oldest(entries) != 0 || counts.tombstones > 0
     }
 

@@ -2,16 +2,17 @@ internal import PeerCacheCore
 
 /// Evicts the values of a cache that exceeds its quota. The caller holds the shard's lock.
 extension Shard {
-    /// Evicts the cache's values from this shard until the new value fits the quota. Returns `false` if that value alone exceeds the quota.
+    /// Evicts the cache's values from this shard until the new value fits the quota. Returns `false` if it can never fit.
     mutating func makeQuotaRoom(_ request: WriteRequest, sparing existing: UInt32) -> Bool {
         let cache = request.id.cache.value
         guard let quota = shared.caches.pointee.quota(cache), !request.isTombstone else { return true }
         let incoming = EntryRef.headerCharge + request.layout.charge
-        guard incoming <= quota else { return false }
+        guard incoming <= quota || isKept(request) else { return false }
 
         let replacesValue = existing != 0 && !entries[existing].state.isTombstone
         let replaced = replacesValue ? charge(entries[existing]) : 0
-        let excess = shared.caches.pointee.valueBytes(cache) + incoming - replaced - quota
+        let quotaExcess = shared.caches.pointee.valueBytes(cache) + incoming - replaced - quota
+        let excess = max(quotaExcess, reservedExcess(after: request, replacing: existing))
         if excess > 0 {
             _ = evict(cache, bytes: excess, incoming: incoming, sparing: existing)
         }

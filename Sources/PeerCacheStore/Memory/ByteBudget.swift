@@ -15,12 +15,18 @@ struct ByteBudget: ~Copyable {
     private let limitBytes: Atomic<Int>
     /// The part of the total that is charged for tombstones.
     let tombstoneBytes = Atomic<Int>(0)
+    /// The memory of the values that other caches cannot evict (see ``Retention``).
+    let reservedBytes = Atomic<Int>(0)
+    /// The part of the total that eviction cannot free.
+    let permanentBytes = Atomic<Int>(0)
 
     init(limit: Int) {
         limitBytes = Atomic(limit)
     }
 
     var limit: Int { limitBytes.load(ordering: .relaxed) }
+    /// The part of the limit that entries can use.
+    var variableLimit: Int { limit - permanentBytes.load(ordering: .relaxed) }
     var usedBytes: Int { countedBytes.load(ordering: .relaxed) }
 
     func setLimit(_ bytes: Int) {

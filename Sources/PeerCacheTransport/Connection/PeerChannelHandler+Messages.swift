@@ -171,7 +171,7 @@ extension RequestKind {
             true
         case .replicate, .slotReport, .pull, .compare, .seal, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear, .publish:
             false
-        case .openTunnel, .acknowledgeInvalidations, .offerNear:
+        case .openTunnel, .acknowledgeInvalidations, .offerNear, .reportLoss:
             false
         }
     }

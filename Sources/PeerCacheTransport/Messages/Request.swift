@@ -70,6 +70,8 @@ package enum Request: Sendable {
     case replicate(Stamp)
     /// Tells a replica which keys have been read at the owner. The body contains the key hashes of a ``RecentReads/Notice``.
     case reportReads
+    /// Tells a member how many cache-only values the leaving sender has failed to hand off. The body is a big-endian `UInt32`.
+    case reportLoss
     /// Asks up to what time the receiver has replicated its writes. The receiver handles all earlier requests first. Returns `clock`.
     case readClock
     /// Asks for a tunnel to the member whose ID is the body. The transport itself responds, with a ticket in `body`.

@@ -57,6 +57,8 @@ extension Request {
                 .replicate(wire.stamp)
             case .reportReads:
                 .reportReads
+            case .reportLoss:
+                .reportLoss
             case .openTunnel:
                 .openTunnel
             case .readClock:

@@ -165,6 +165,8 @@ extension Request {
             wire.stamp = stamp
         case .reportReads:
             wire.kind = .reportReads
+        case .reportLoss:
+            wire.kind = .reportLoss
         case .openTunnel:
             wire.kind = .openTunnel
         case .readClock:

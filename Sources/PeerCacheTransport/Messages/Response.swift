@@ -51,6 +51,9 @@ package enum Response: Sendable {
     /// The receiver does not serve the key, or its placement differs from the sender's.
     /// - Parameter reason: `nil` if the receiver gives none, or one that this version does not know.
     case notOwner(placement: UInt64, reason: RefusalReason? = nil)
+    /// The owner has no room for a cache-only value. This is sent as `overloaded`, after which earlier versions too know that nothing
+    /// was written.
+    case full(MemoryLimit)
     case loadFailed(String = "")
     case timedOut(String = "")
     /// The receiver did not carry out the request. This case covers all reasons that have no case of their own.
@@ -81,6 +84,8 @@ package enum Response: Sendable {
             vote.status
         case .notOwner:
             .notOwner
+        case .full:
+            .overloaded
         case .loadFailed:
             .loadFailed
         case .timedOut, .writtenWithoutTier:

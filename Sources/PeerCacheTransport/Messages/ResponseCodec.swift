@@ -39,6 +39,8 @@ extension Response {
             self = .load(lease: wire.lease, replacing: oldValue, miss: wire.miss)
         case (.superseded, _):
             self = .superseded(wire.stamp)
+        case (.overloaded, .set), (.overloaded, .compareAndSet):
+            self = MemoryLimit(rawValue: wire.text).map(Response.full) ?? .rejected(.overloaded)
         case (.loadFailed, _):
             self = .loadFailed(wire.text)
         case (.timedOut, .set), (.timedOut, .remove), (.timedOut, .compareAndSet):
@@ -78,7 +80,7 @@ extension Response {
             return .everywhere(value, wire.stamp, schema: wire.schema)
         case .listKeys, .slotReport, .pull, .compare, .seal, .status, .lock, .takeFromRateLimit, .renewNear, .openTunnel:
             return .body(value)
-        case .clear, .removeTags, .reportReads, .announceCaches, .retireCache, .unlock, .validate:
+        case .clear, .removeTags, .reportReads, .reportLoss, .announceCaches, .retireCache, .unlock, .validate:
             return .ok
         case .invalidateBuckets, .handOffDirtyBuckets, .publish, .acknowledgeInvalidations, .offerNear:
             return .ok
@@ -205,6 +207,8 @@ extension Response {
         case .notOwner(let placement, let reason):
             wire.placement = placement
             return .text(reason?.rawValue ?? "")
+        case .full(let limit):
+            return .text(limit.rawValue)
         case .loadFailed(let message), .timedOut(let message):
             return .text(message)
         }

@@ -193,9 +193,10 @@ import PeerCacheTestTraits
     @Test func pageWarnsWhenUnreadEntriesEvictSessions() async throws {
         try await withAdmin(configure: { $0.memory = .megabytes(2) }) { peers, port in
             let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self, options: .reloadable())
-            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .cacheOnly())
-            // Another cache can evict sessions only if the sessions take up more than half of the store. Write enough sessions to exceed
-            // that.
+            // Sessions in a Redis database can be evicted, if they take up more than half of the store.
+            var options = CacheOptions.bestEffort()
+            options.keysAreSecret = true
+            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: options)
             let value = [UInt8](repeating: 1, count: 10_000)
             for id in 0..<200 {
                 try await sessions.set(id, value)

@@ -35,7 +35,7 @@ import Testing
                 try await cache.set(key, Self.padding)
                 storedKeys.append(key)
             } catch let error as PeerCacheError {
-                try #require(error.code.description == "storeFull", "\(error)")
+                try #require(error.code == .storeFull, "\(error)")
                 try #require(error.message.contains(setting), "\(error)")
             }
         }
@@ -76,9 +76,9 @@ import Testing
 
             let chunked = String(repeating: "x", count: WireLimits.chunkBytes + 1)
             for key in 1_000..<1_010 {
-                try await expectStoreFull { try await drafts.update(key) { $0 = Self.padding } }
-                try await expectStoreFull { try await drafts.setMany([key: Self.padding]) }
-                try await expectStoreFull { try await drafts.set(key, chunked) }
+                try await expectError(.storeFull) { try await drafts.update(key) { $0 = Self.padding } }
+                try await expectError(.storeFull) { try await drafts.setMany([key: Self.padding]) }
+                try await expectError(.storeFull) { try await drafts.set(key, chunked) }
                 #expect(try await drafts.get(key) == nil)
             }
             for key in acknowledged.prefix(10) {
@@ -88,11 +88,6 @@ import Testing
             }
             try await drafts.set(1_000, Self.padding)
         }
-    }
-
-    private func expectStoreFull(sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void) async throws {
-        let error = await #expect(throws: PeerCacheError.self, sourceLocation: sourceLocation) { try await body() }
-        #expect(error?.code.description == "storeFull", sourceLocation: sourceLocation)
     }
 
     @Test func removeAllMakesRoomAtOnce() async throws {
@@ -187,8 +182,35 @@ import Testing
             try await cluster.stop(cluster.peers[1])
             try await cluster.settle()
             try await ClusterClock.sleep(for: .seconds(2))
-            #expect(try await storedKeys(of: drafts).count < acknowledged.count)
+            let lostCount = try await acknowledged.count - storedKeys(of: drafts).count
+            #expect(lostCount > 0)
+            #expect(survivor.cluster.counters.value(.valuesLost) >= UInt64(lostCount))
             #expect(try await storedKeys(of: carts) == Array(0..<50))
+            #expect(log.lines.contains { $0.hasPrefix("error") && $0.contains("`memory`") && $0.contains("drafts") })
+        }
+    }
+
+    @Test func smallerReplicaLogsAnErrorAndKeepsOtherCaches() async throws {
+        let log = RecordedLog()
+        let megabytes = Lock(16)
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            configuration.memory = .megabytes(megabytes.withLock { $0 })
+            configuration.logger = log.logger
+        }
+        try await withTestCluster(2, configure: configure) { cluster in
+            megabytes.withLock { $0 = 4 }
+            let small = try await cluster.join()
+            let drafts = Self.cache("drafts", on: cluster.peers[0])
+            let carts = Self.cache("carts", on: cluster.peers[0])
+            try await cluster.settle()
+
+            let acknowledged = try await flood(drafts)
+            for key in 0..<50 {
+                try await carts.set(key, "cart")
+            }
+            try await ClusterClock.sleep(for: .seconds(2))
+            #expect(try await storedKeys(of: drafts) == acknowledged)
+            #expect(small.snapshot().caches["carts"]?.entries == 50)
             #expect(log.lines.contains { $0.hasPrefix("error") && $0.contains("`memory`") && $0.contains("drafts") })
         }
     }
@@ -207,7 +229,7 @@ import Testing
                     _ = try? await sessions.create(value)
                 }
             }
-            try await expectStoreFull { _ = try await sessions.logIn("Eve", user: "3") }
+            try await expectError(.storeFull) { _ = try await sessions.logIn("Eve", user: "3") }
 
             #expect(try await sessions.extend(renewed, ttl: .hours(24)))
             #expect(try await sessions.update(renewed, Self.padding))

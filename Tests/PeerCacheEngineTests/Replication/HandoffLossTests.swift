@@ -12,10 +12,10 @@ import Testing
 
     /// Returns the number of all lost values, followed by the number of cache-only ones.
     private func loggedCounts(of deployed: DeployedPeer) throws -> [Int] {
-        let warning = deployed.log.lines.first { $0.hasPrefix("warning Cache peer has left") }
-        let line = try #require(warning)
+        let line = try #require(deployed.log.lines.first { $0.contains("Cache peer has left without") })
         let counts = line.prefix { $0 != ":" }.split(separator: " ").compactMap { Int($0) }
         try #require(counts.count == 2, "\(line)")
+        #expect(line.hasPrefix(counts[1] > 0 ? "error" : "warning"))
         return counts
     }
 
@@ -31,6 +31,25 @@ import Testing
             #expect(lostRows > Self.tolerance)
             #expect(totalError <= Self.tolerance)
             #expect(sessionError <= Self.tolerance)
+        }
+    }
+
+    @Test func successorCountsTheSessionsThatAHandoffHasLost() async throws {
+        try await DeployedPeer.run { old in
+            let session = String(repeating: "x", count: 10_000)
+            for key in 0..<400 {
+                try await old.sessions.set(key, session)
+            }
+            try await DeployedPeer.run(joining: old) { new in
+                try await ClusterClock.sleep(for: .seconds(3))
+                await old.peer.stop()
+                try await new.waitUntilReady()
+                let lostSessions = 400 - new.entryCount(of: "sessions")
+                let counted = Int(new.peer.cluster.counters.value(.valuesLost))
+                #expect(lostSessions > Self.tolerance)
+                #expect(abs(counted - lostSessions) <= Self.tolerance)
+                #expect(old.log.lines.contains { $0.hasPrefix("error Cache peer has left without") })
+            }
         }
     }
 
@@ -57,9 +76,9 @@ import Testing
                 try await last.sessions.set(1, "user")
             }
             await last.peer.stop()
-            let warnings = last.log.lines.filter { $0.hasPrefix("warning Cache peer has left") }
-            #expect(warnings.count == (hasSession ? 1 : 0))
-            #expect(warnings.allSatisfy { $0.contains("lost 1 unreplicated value, which cannot be reloaded") })
+            let losses = last.log.lines.filter { $0.contains("Cache peer has left without") }
+            #expect(losses.count == (hasSession ? 1 : 0))
+            #expect(losses.allSatisfy { $0.contains("lost 1 unreplicated value, which cannot be reloaded") })
         }
     }
 

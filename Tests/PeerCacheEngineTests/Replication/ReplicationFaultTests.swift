@@ -345,7 +345,7 @@ import PeerCacheTestTraits
         func large(_ peer: CachePeer) -> Cache<Int, String> {
             peer.cache("large", key: Int.self, value: String.self, options: .cacheOnly().with(copies: 1, nearFor: .zero))
         }
-        try await withRunningPeer(testConfiguration()) { owner in
+        try await withRunningPeer(testConfiguration { $0.memory = .megabytes(32) }) { owner in
             let keys = 0..<24
             let value = String(repeating: "v", count: WireLimits.chunkBytes + 1)
             let seeds = [owner.address].compactMap(\.self)

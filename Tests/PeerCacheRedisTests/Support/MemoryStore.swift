@@ -152,6 +152,7 @@ final class MemoryStore: KeyStore {
     let conflicts = Lock<[MonotonicTime]>([])
 
     let isStrict: Bool
+    let isCacheOnly = false
     func refuseIfStrict() {}
 
     /// Reads the keys without actually locking them. Tests of concurrent transactions use real peers instead.

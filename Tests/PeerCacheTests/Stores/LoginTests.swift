@@ -369,14 +369,15 @@ import Testing
         try await store.logOutEverywhere(user: "7")
         var ids: [String] = []
         for user in 100..<500 {
-            ids.append(try await store.logIn(padding, user: "\(user)"))
+            if let id = try? await store.logIn(padding, user: "\(user)") {
+                ids.append(id)
+            }
             #expect(try await store.entry(revoked) == nil)
         }
-        var foundCount = 0
-        for id in ids where try await store.entry(id) != nil {
-            foundCount += 1
+        #expect((1..<400).contains(ids.count), "the store is full, and has refused some logins")
+        for id in ids {
+            #expect(try await store.entry(id) != nil)
         }
-        #expect((1..<ids.count).contains(foundCount), "the store is full, and has evicted only some sessions")
     }
 
     @Test func logOutEverywhereThrowsIfItCannotWrite() async throws {

@@ -314,7 +314,7 @@ extension ScriptedQuorum {
                 write.acked(attempt.voter)
             case .discarded:
                 write.recordUnstorable(attempt.voter)
-            case .notReplica, .aborted, nil:
+            case .notReplica, .aborted, .full, nil:
                 write.refused(attempt.voter)
             }
             operations[id].progress = .writing(write)

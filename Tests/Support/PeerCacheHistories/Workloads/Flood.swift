@@ -1,12 +1,12 @@
 import PeerCache
 import PeerCacheCore
 
-/// Keeps the stores full with values that are never read again, so that the other workloads run under constant eviction.
+/// Keeps the stores full with values that are never read again, so that the other workloads run with no memory to spare.
 final class Flood: Workload {
     enum Kind {
         /// Reloadable values, which the stores must evict before any session.
         case loadedValues
-        /// Cache-only values, which the stores cannot tell from sessions, except by how often they are read.
+        /// Cache-only values, which the stores must refuse instead of evicting any session.
         case writtenValues
     }
 
@@ -14,7 +14,6 @@ final class Flood: Workload {
     private static let valuesPerCall = 8
     /// Enough calls to fill the stores of the largest cluster.
     private static let initialCallCount = 200
-    /// A faster flood would replace a whole store before an owner has told its replicas which keys it has served.
     private static let initialCallInterval = Duration.milliseconds(10)
 
     private let kind: Kind
@@ -49,7 +48,13 @@ final class Flood: Workload {
         }
         let values = Dictionary(uniqueKeysWithValues: (first..<first + Self.valuesPerCall).map { ($0, value) })
         let call = recorder.beginCall(.init("flood.setMany", .write), key: first, on: instance)
-        await recorder.run(call) { try await cache.setMany(values) }
+        await recorder.run(call) {
+            do {
+                try await cache.setMany(values)
+            } catch let error as PeerCacheError where error.code == .storeFull && kind == .writtenValues {
+                // The flood has filled its part of the store.
+            }
+        }
     }
 
     /// The flood has no guarantees of its own, apart from those of all calls.

@@ -1,7 +1,6 @@
 import PeerCache
 
-/// Sessions that are read constantly and never written again. Their replicas must keep them in a full store, although only their owners
-/// serve the reads.
+/// Sessions that are read constantly and never written again. Their replicas must keep them in a full store.
 struct HotSessions: Workload {
     private static let keys = Array(0..<8)
 
@@ -28,7 +27,6 @@ struct HotSessions: Workload {
     func violations(in history: History) -> [String] {
         var freshness = Freshness(.primaryBackup)
         freshness.durability = .onceAcknowledged
-        // Once the victim returns or is replaced, slots are transferred into a full store, which may evict any value.
-        return sessions.violations(of: freshness, in: history, until: history.episodes.first?.repairedAt ?? .never)
+        return sessions.violations(of: freshness, in: history)
     }
 }

@@ -1,0 +1,106 @@
+internal import PeerCacheCore
+internal import Synchronization
+
+/// Counts the reserved values, and decides whether another one fits. The caller holds the shard's lock.
+///
+/// Writers in other shards can be admitted at the same time, so each shard can exceed a limit by one value.
+extension Shard {
+    /// An entry's share of the index and of the eviction policy's tables. It would otherwise let tiny values fill the whole store.
+    static let tableBytesPerEntry = 20
+
+    /// Changes a cache's retention, and moves its values to the eviction lists that now apply.
+    mutating func setRetention(_ retention: Retention, of cache: UInt16) {
+        let hasValues = shared.caches.pointee.counts(cache, shard: number)?.pointee.currentValueBytes != 0
+        let values = hasValues ? order.values(of: cache, entries) : []
+        for value in values {
+            accountReserved(entries[value.handle], sign: -1)
+            order.removed(value.handle, entries)
+        }
+        order.setRetention(retention, of: cache, entries)
+        for value in values {
+            order.adopt(value.handle, queue: value.queue, entries)
+            accountReserved(entries[value.handle], sign: 1)
+        }
+        publishAge()
+    }
+
+    /// If an entry is reserved, adds it to the counters if `sign` is 1, or subtracts it if `sign` is -1.
+    func accountReserved(_ entry: EntryRef, sign: Int) {
+        let bytes = sign &* reservedBytes(of: entry)
+        guard bytes != 0 else { return }
+        shared.budget.pointee.reservedBytes.wrappingAdd(bytes, ordering: .relaxed)
+        shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.addReserved(bytes)
+    }
+
+    /// Returns 0 unless the entry is reserved.
+    func reservedBytes(of entry: EntryRef) -> Int {
+        order.retention(of: entry.cache).reserves(entry) ? charge(entry) + Self.tableBytesPerEntry : 0
+    }
+
+    func isKept(_ request: WriteRequest) -> Bool {
+        order.retention(of: request.id.cache.value).keeps(request)
+    }
+
+    /// Whether a value that replaces this entry belongs in the same eviction lists.
+    func hasSameLists(_ request: WriteRequest, as entry: EntryRef) -> Bool {
+        let retention = order.retention(of: entry.cache)
+        return retention.keeps(request) == retention.keeps(entry)
+    }
+
+    /// Returns the limit that a kept value would exceed, or `nil` if it fits. A value that is no larger than its predecessor always fits.
+    /// - Parameter isAtOwner: Whether this store stamps the write.
+    func limitExceeded(by request: WriteRequest, replacing existing: UInt32, isAtOwner: Bool) -> MemoryLimit? {
+        let replacedBytes = existing == 0 ? 0 : reservedBytes(of: entries[existing])
+        let growth = growth(by: request, replacing: existing)
+        guard growth > 0 else { return nil }
+
+        let cache = request.id.cache.value
+        let admission = admission(of: request, isNewKey: replacedBytes == 0, isAtOwner: isAtOwner)
+        if let quota = shared.caches.pointee.quota(cache) {
+            guard shared.caches.pointee.reservedBytes(cache) + growth <= admission.bytesMax(quota: quota) else { return .quota }
+        }
+        return excess(of: cache, growingBy: growth, admission) > 0 ? .store : nil
+    }
+
+    /// Returns the bytes that a self-evicting cache must free before it stores a value. The result is not positive if the value fits.
+    func reservedExcess(after request: WriteRequest, replacing existing: UInt32) -> Int {
+        let cache = request.id.cache.value
+        guard order.retention(of: cache) == .selfEvicting else { return 0 }
+        return excess(of: cache, growingBy: growth(by: request, replacing: existing), .newKey)
+    }
+
+    private func growth(by request: WriteRequest, replacing existing: UInt32) -> Int {
+        let incomingBytes = EntryRef.headerCharge + request.layout.charge + Self.tableBytesPerEntry
+        let replacedBytes = existing == 0 ? 0 : reservedBytes(of: entries[existing])
+        return incomingBytes - replacedBytes
+    }
+
+    private func admission(of request: WriteRequest, isNewKey: Bool, isAtOwner: Bool) -> Admission {
+        if request.kind == .transferred || request.kind == .transferredFill {
+            return .transfer
+        }
+        // No caller relies on a loaded value being stored.
+        guard isAtOwner || request.kind == .fill else {
+            return isNewKey ? .followUp : .transfer
+        }
+        // A logout stores an empty marker, which must not fail just because logins do.
+        return isNewKey && !request.value.isEmpty ? .newKey : .followUp
+    }
+
+    private func excess(of cache: UInt16, growingBy growth: Int, _ admission: Admission) -> Int {
+        let storeBytes = shared.budget.pointee.variableLimit
+        let totalBytes = shared.budget.pointee.reservedBytes.load(ordering: .relaxed)
+        // The cache's own size is a sum over all shards. It cannot matter while the total is small.
+        if totalBytes + growth <= admission.bytesMax(storeBytes: storeBytes, otherBytes: totalBytes) {
+            return 0
+        }
+        let ownBytes = shared.caches.pointee.reservedBytes(cache)
+        return ownBytes + growth - admission.bytesMax(storeBytes: storeBytes, otherBytes: totalBytes - ownBytes)
+    }
+
+    /// Counts a kept value from another peer that this store has no room for.
+    mutating func recordLoss(in cache: UInt16) {
+        countEviction(from: cache)
+        shared.caches.pointee.state(cache)?.pointee.unreportedLosses.wrappingAdd(1, ordering: .relaxed)
+    }
+}
