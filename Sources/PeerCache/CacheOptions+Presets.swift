@@ -2,7 +2,7 @@
 extension CacheOptions {
     /// Returns options for values that a loader or a `getOrLoad` closure can restore, such as rows of a database.
     ///
-    /// These values are evicted before cache-only ones. A peer that may have missed invalidations drops them, including those that were
+    /// These values are the first to be evicted. A peer that may have missed invalidations drops them, including those that were
     /// written with `set`.
     /// - Parameter ttl: The time to live. It limits how long a value stays stale if its invalidation is forgotten or lost.
     public static func reloadable(ttl: Duration) -> CacheOptions {
@@ -15,8 +15,9 @@ extension CacheOptions {
     /// three or more. Repeated reads stay in the process, but no instance's near cache serves an old value once a change has returned.
     /// If no replica responds, a read throws instead of returning nil.
     ///
-    /// These values are evicted after reloadable ones and handed off before them, even if some come from a loader or `getOrLoad`.
-    /// - Parameter ttl: The time to live, or nil to keep values until they are evicted.
+    /// These values are handed off first. They are never evicted, unless the cache's loader or a tier can restore them. When the cache
+    /// has filled its part of the store, a new key throws `.storeFull`.
+    /// - Parameter ttl: The time to live, or nil to keep values until they are removed.
     public static func cacheOnly(ttl: Duration? = nil) -> CacheOptions {
         CacheOptions(.cacheOnly, ttl: ttl, copies: 3)
     }

@@ -13,7 +13,7 @@ package import PeerCacheEngine
 public struct CacheOptions: Sendable, Hashable {
     /// The time to live of an entry, at most four years. It counts from the write, or from the start of the load. With zero or less,
     /// entries expire immediately. An entry can expire up to 64 ms early, because that is the resolution of the store's clock. Nil keeps
-    /// entries until they are evicted.
+    /// entries until they are removed or evicted.
     public var ttl: Duration?
     /// The number of replicas of each entry, 1...7. Defaults to 2 in a reloadable cache, so that a replica can serve the keys of a peer
     /// that has crashed, and to 3 in the other kinds. A strict cache's quorums must suit this number.
@@ -37,7 +37,7 @@ public struct CacheOptions: Sendable, Hashable {
     /// The most memory that this cache may use in this peer's store, including the overhead per entry (`memory.md`). The minimum is 1 MiB.
     /// Defaults to nil, which lets the cache use all memory that other caches leave free. The limit reserves no memory, excludes the near
     /// cache and may differ between peers. Values larger than the limit are not stored. At most 64 caches per peer can have a limit, and
-    /// any further cache with a limit fails with `.invalidConfiguration`.
+    /// any further cache with a limit fails with `.invalidConfiguration`. At its limit, a cache-only cache refuses new keys.
     public var memoryMax: CachePeerConfiguration.ByteCount?
     /// How long a loader may run, 1 ms...10 min. Defaults to 10 s. After the timeout, the loader is cancelled, the waiting reads fail, and
     /// the key can be loaded again. A loader that ignores cancellation counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it
