@@ -32,6 +32,8 @@ protocol KeyStore: Sendable {
 
     /// Whether this is a strict (quorum) cache, which supports only reads and plain writes.
     var isStrict: Bool { get }
+    /// Whether a write can be refused for lack of room.
+    var isCacheOnly: Bool { get }
     /// Throws if the cache is strict. The error is the same one that ``change(_:_:)`` throws in a strict cache.
     func refuseIfStrict() throws
     /// Locks and reads the keys, which must be distinct. Call this inside `LockedKeys.retrying`.
@@ -60,25 +62,4 @@ protocol KeyStore: Sendable {
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
     /// Applies the change locally if possible. If this returns nil, nothing changed and the caller must use ``change(_:_:)``.
     func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) -> (KeyChange, Result)) throws -> Result?
-}
-
-extension KeyStore {
-    /// Like ``change(_:_:)``, but removes the old value if the key's owner rejects the new value as too large. This can happen if the owner
-    /// has a lower size limit than this peer. The client then sees the same result as if the value had exceeded this peer's limit.
-    func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
-        var keepsOnOverflow = false
-        do {
-            return try await change(key) { stored in
-                let (change, result) = try decide(stored)
-                let newType = change.value.flatMap { CollectionType(of: $0) }
-                keepsOnOverflow = newType?.keepsElementsOnOverflow == true
-                return (change, result)
-            }
-        } catch let error as PeerCacheError where error.code == .valueTooLarge {
-            if !keepsOnOverflow {
-                try? await change(key) { _ in (.remove, ()) }
-            }
-            throw error
-        }
-    }
 }
