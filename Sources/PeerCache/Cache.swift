@@ -82,7 +82,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   - value: The value to store.
     ///   - ttl: A time to live that overrides the cache's. With zero or less, the value expires immediately.
     /// - Throws: After `.keyTooLong`, `.encodingFailed`, `.overloaded`, `.peerUnreachable`, `.incompatibleCache`, `.invalidConfiguration`,
-    ///   `.notRunning` or `.shuttingDown`, nothing has changed. After `.valueTooLarge`, only a reloadable value has been removed.
+    ///   `.storeFull`, `.notRunning` or `.shuttingDown`, nothing has changed. After `.valueTooLarge`, only a reloadable value is gone.
     ///   After `.indeterminate`, the write may still take effect, so set or remove the key again. The same applies to `CancellationError`
     ///   if the write had already been sent. In a primary-backup cache, a write never takes effect more than one request timeout after it
     ///   was sent, even if the owner is suspended and then resumes.

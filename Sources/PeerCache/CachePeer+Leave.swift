@@ -34,6 +34,9 @@ extension CachePeer {
         let cause = causeOfFailure(end, transport)
 
         await deliverInvalidationsAfterHandoff(until: deadline) { Self.mayHaveSuccessor(transport.view, others) }
+        if cause != nil {
+            engine.replicator.report(countHandoffLoss())
+        }
         engine.cancelTasks()
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
@@ -41,13 +44,13 @@ extension CachePeer {
             cluster.logger.info("Cache peer has left", metadata: metadata)
             return
         }
-        // A singleton's lease is not application data, and the next instance acquires a new one.
-        let loss = engine.replicator.countUnreplicatedValues(ignoring: [LibraryCaches.singletons])
+        let loss = countHandoffLoss()
         if end == .noSuccessor, loss.total == 0 {
             cluster.logger.info("Cache peer has left", metadata: metadata)
             return
         }
-        cluster.logger.warning(
+        cluster.logger.log(
+            level: loss.cacheOnly > 0 && !configuration.isInDevelopmentMode ? .error : .warning,
             "Cache peer has left without completing the handoff and lost \(describeLoss(loss)): \(cause)",
             metadata: metadata
         )
@@ -82,11 +85,16 @@ extension CachePeer {
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
-    private func describeLoss(_ loss: (total: Int, cacheOnly: Int)) -> String {
+    private func countHandoffLoss() -> Replicator.HandoffLoss {
+        // A singleton's lease is not application data, and the next instance acquires a new one.
+        engine.replicator.countUnreplicatedValues(ignoring: [LibraryCaches.singletons])
+    }
+
+    private func describeLoss(_ loss: Replicator.HandoffLoss) -> String {
         if loss.total == 1 {
-            return "1 unreplicated value, which \(loss.cacheOnly == 1 ? "cannot" : "can") be reloaded"
+            return "1 unreplicated value, which \(loss.unreloadable == 1 ? "cannot" : "can") be reloaded"
         }
-        return "\(loss.total) unreplicated values, of which \(loss.cacheOnly) cannot be reloaded"
+        return "\(loss.total) unreplicated values, of which \(loss.unreloadable) cannot be reloaded"
     }
 
     /// Waits until the successors have fetched the values that only this peer stores.

@@ -38,6 +38,7 @@ public final class CachePeer: Service, Sendable {
     /// A property that a codec loses is likewise logged once for each name.
     let lostPropertyLog = LogThrottle<String>()
     let refusedLoads = Lock(RefusedLoads())
+    let lostValuesLog = LogThrottle<String>(interval: .seconds(60))
     let makePeerID: @Sendable () -> PeerID
 
     /// The state that is recreated when the peer takes a new ID. Each stream buffers one element, so repeated signals are coalesced.

@@ -132,9 +132,9 @@ public struct CachePeerConfiguration: Sendable {
     /// mistake itself for a new cluster.
     public var minimumPeers: Int?
 
-    /// The name of this release, such as a commit or an image tag. Caches with ``CacheOptions/Version/build`` share values among the
-    /// instances that have the same name. Defaults to nil, which stands for the contents of the executable. Set it if templates or other
-    /// files can change while the executable stays the same, or if one release has several executables.
+    /// The name of this release, such as a commit or an image tag. Instances with the same name share their ``Everywhere`` values, and
+    /// the caches with ``CacheOptions/Version/build``. Defaults to nil, which stands for the contents of the executable. Set it if
+    /// templates or other files can change while the executable stays the same, or if one release has several executables.
     public var release: String?
 
     /// How long a strict cache waits for a lost quorum to return, 1 s...24 h. During the wait, reads and writes of the affected keys throw.
@@ -384,7 +384,7 @@ public struct CachePeerConfiguration: Sendable {
         public var requestsPerPeerMax = 8192
         /// The maximum number of concurrent loaders, 1...1,000,000. Defaults to 8,192. A read throws `.overloaded` if it would exceed this
         /// limit, or if 65,536 callers are already waiting for the same load. This limit protects the process. To protect the data source,
-        /// limit its connection pool.
+        /// limit its connection pool. A `getOrLoad` closure counts as a loader.
         public var loadsMax = 8192
         /// The maximum number of observers connected to this peer, 0...4,096. Further observers are rejected. Defaults to 256.
         public var observersMax = 256

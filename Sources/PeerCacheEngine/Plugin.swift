@@ -39,6 +39,8 @@ package enum PluginEvent {
     case connectionClosed(PeerConnection)
     /// This peer has registered a cache, or has begun to host it. It may be sent on an event loop.
     case cacheAdded(UntypedCache)
+    /// A load in this process has read a cache that was not among the inputs of its own cache.
+    case inputAdded(dependentName: String)
     /// The peer continues under a new id, with an empty store.
     case newIdentity(PeerID)
     /// The clock has moved backwards. Existing stamps would win against new ones, so they must be discarded.

@@ -32,6 +32,8 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     let reader: StoreReader
     /// The memory that eviction cannot free.
     let fixedBytes: Int
+    /// The bytes that ``reserveOverhead(of:)`` has reserved.
+    let cacheOverheadBytes = Lock(0)
     /// The lowest limit that ``setLimit(_:)`` can set.
     let minimumLimit: Int
     let sweepState = Lock(SweepState())

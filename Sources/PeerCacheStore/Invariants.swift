@@ -31,7 +31,8 @@ extension ByteStore {
         }
         let counted = shared.budget.pointee.usedBytes
         let tagBytes = tagLog.charge
-        let recounted = fixedBytes + shared.caches.pointee.charge + pages.counted * Arena.pageCharge + orderBytes + tagBytes
+        let cacheBytes = shared.caches.pointee.charge + cacheOverheadBytes.withLock { $0 }
+        let recounted = fixedBytes + cacheBytes + pages.counted * Arena.pageCharge + orderBytes + tagBytes
         if counted != recounted {
             return "counted \(counted) bytes, recounted \(recounted)"
         }

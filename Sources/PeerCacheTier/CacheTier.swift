@@ -162,7 +162,7 @@ package final class CacheTier: BackingStore {
             } else {
                 !canReload || cache.acceptsFingerprint(types: typeFingerprint)
             }
-        guard hasCompatibleTypes, value.count <= tier.cluster.valueBytesMax else {
+        guard hasCompatibleTypes || typeFingerprint == cache.recordFingerprint, value.count <= tier.cluster.valueBytesMax else {
             statistics.counters.add(.tierMisses)
             return .unusable
         }

@@ -151,7 +151,7 @@ extension Tier {
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView),
             expiresAt: expiresAt,
-            typeFingerprint: cache.descriptor.typeFingerprint,
+            typeFingerprint: cache.descriptor.recordFingerprint,
             datasetHash: datasetHash
         )
         let lifetime = found.ttl?.duration ?? keepFor

@@ -449,9 +449,8 @@ package final class Tier: Plugin {
         logger.log(level: aborted.isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 
-    /// Waits up to one second for all changes to be written to the store. Returns early if the store is unreachable.
-    package func drain() async {
-        let deadline = ClusterClock.monotonicNow + Self.drainTimeout
+    /// Waits for all changes to be written to the store. Returns early if the store is unreachable.
+    package func drain(until deadline: MonotonicTime) async {
         while state.withLock({ ($0.link.isUp || $0.link.isSwitching) && !$0.outbox.isEmpty }), ClusterClock.monotonicNow < deadline {
             do {
                 try await ClusterClock.sleep(for: Self.outboxPollInterval)

@@ -7,7 +7,7 @@ package struct TierRecord: Sendable, Hashable {
         case removal
         /// - Parameters:
         ///   - expiresAt: The expiry by the cluster's clock, or `nil` if the value does not expire.
-        ///   - typeFingerprint: The cache's `CacheTypes.fingerprint`.
+        ///   - typeFingerprint: The cache's `CacheDescriptor.recordFingerprint`.
         ///   - datasetHash: See ``TierRecord/datasetHash(_:for:)``. The value is invalid in any other dataset or version.
         case value([UInt8], expiresAt: WallTime?, typeFingerprint: UInt32, datasetHash: UInt64)
         /// A cache's watermark. An entry is invalid if its stamp is at or below this record's stamp.

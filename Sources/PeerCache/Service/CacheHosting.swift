@@ -7,7 +7,7 @@ struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
     let dependencies: DependencyGraph
-    let fieldWatch: FieldWatch
+    let releaseWatch: ReleaseWatch
     let isObserver: Bool
     /// The configured size of this peer's store.
     let storeBytes: Int
@@ -65,8 +65,13 @@ struct CacheHosting: Plugin {
 
     /// Registers a cache that another peer has announced, and returns it if it or its options are new to this peer.
     func host(_ cache: WireCache) -> UntypedCache? {
-        let types = CacheTypes.hosted(fingerprint: cache.type, isVersioned: cache.isVersioned, options: cache.hostOptions)
         guard let name = String(validating: cache.name, as: UTF8.self) else { return nil }
+        var hostOptions = cache.hostOptions
+        // A command that only invalidates may have any `ttl`. Adopting it would make this peer ignore the tier's records.
+        if !cache.mayHaveValues, hostOptions.format != nil, let known = caches[name]?.descriptor.format {
+            hostOptions.format = known
+        }
+        let types = CacheTypes.hosted(fingerprint: cache.type, isVersioned: cache.isVersioned, options: hostOptions)
         var options = CacheOptions(hosting: cache.hostOptions.kind, copies: cache.copies)
         options.adopt(cache, storeBytes: storeBytes)
         options.replaces = replacedName(in: cache, named: name)
@@ -146,7 +151,7 @@ struct CacheHosting: Plugin {
         }
         linkToReplacedCache(cache)
         guard let known = registeredCache(for: cache) else { return }
-        fieldWatch.record(cache, of: known, from: connection.peer)
+        releaseWatch.record(cache, of: known, from: connection)
         if isNewlyHosted, !isObserver {
             Self.announceLinkedCaches(of: known)
         }
@@ -198,6 +203,7 @@ extension UntypedCache {
     fileprivate var ownHostOptions: HostOptions {
         var options = (descriptor.options as? CacheOptions)?.hostOptions(in: entries.store) ?? HostOptions(kind: descriptor.kind)
         options.failsClosed = descriptor.failsClosed
+        options.format = descriptor.format
         return options
     }
 }
@@ -225,6 +231,7 @@ extension WireCache {
 
         let inputNames = inputs ?? cache.derivedValues.dependencies.inputsToAnnounce(of: cache.descriptor)
         fields = cache.fields.definitions
+        mayHaveValues = cache.fields.mayHaveValues
         hasVersions = cache.descriptor.isVersion || cache.otherVersions.node.hasOtherVersions
         self.inputs = inputNames.map { Array($0.utf8) }
     }

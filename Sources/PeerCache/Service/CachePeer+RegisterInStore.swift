@@ -28,6 +28,7 @@ extension CachePeer {
         }
         do throws(StoreError) {
             let index = try engine.store.register(storeName(ofCache: name, options: options, types: types))
+            try engine.store.reserveOverhead(of: index)
             engine.store.isolateWatermark(of: index, isStrict: options.quorumSizes != nil)
             if options.quorumSizes != nil, CacheName.isVersion(name.utf8), engine.caches[name] == nil {
                 // This peer may have voted on the version's removals in another place, until it retired the version.
@@ -84,7 +85,8 @@ extension CachePeer {
     private static func advice(_ error: StoreError) -> String {
         switch error {
         case .tooManyCaches(let max):
-            "the limit of \(max) caches has been reached; register one cache for all tenants, and put the tenant into the key"
+            "the limit of \(max) caches has been reached; register one cache for all tenants, and put the tenant into the key, "
+                + "or raise `memory`, which allows up to 4,096"
         case .tooManyQuotas(let max):
             "the limit of \(max) caches with a memoryMax has been reached; leave it nil for this cache"
         case .noRoom:

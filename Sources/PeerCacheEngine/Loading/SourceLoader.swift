@@ -260,15 +260,8 @@ package final class SourceLoader: Sendable {
         )
     }
 
-    /// Tells the store whether the cache's values can be loaded again. Every tick does so, because the store may have had no room to record
-    /// that, and because an earlier registration of the name may have had another kind.
     func tick() {
         recentFailures.removeExpired()
-        guard cache.failure == nil else { return }
-        if cache.isReloadable {
-            try? store.setReloadable(cache.index)
-        } else {
-            store.clearReloadable(cache.index)
-        }
+        cache.applyRetention(in: store)
     }
 }
