@@ -10,6 +10,7 @@ package final class FallbackLoader: Sendable {
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let store: ByteStore
+    private let lease: LeaseKeeper
     private let pendingRemovals: PendingRemovals
     private let dependencyNode: DependencyGraph.Node
     let fallbackLoads: SingleFlight
@@ -23,6 +24,7 @@ package final class FallbackLoader: Sendable {
         cluster = local.cluster
         cache = local.descriptor
         store = services.store
+        lease = services.replicator.lease
         pendingRemovals = services.pendingRemovals
         dependencyNode = local.dependencyNode
         self.fallbackLoads = fallbackLoads
@@ -140,8 +142,10 @@ package final class FallbackLoader: Sendable {
         return miss
     }
 
-    /// How long before a read a shared load may have begun. The read could have returned a near-cache entry of that age too.
+    /// How long before a read a shared load may have begun. The read could have returned a near-cache entry of that age too, but only in
+    /// the group that serves.
     private func toleratedStaleness(_ freshness: ReadIntent.Freshness) -> TimeSpan {
+        guard cluster.isObserver || lease.isHeld else { return .zero }
         let isPartOfDerivedValue = dependencyNode.hasInputs || inputs.activeRecorder != nil
         let mustSeeAllWrites = cache.isStrict || cache.usesReadLeases || isPartOfDerivedValue || freshness == .allWrites
         return mustSeeAllWrites ? .zero : cache.nearFor
