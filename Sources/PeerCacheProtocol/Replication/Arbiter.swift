@@ -29,6 +29,8 @@ package struct Arbiter: Sendable {
     /// Another group sees a change within `Census.answerLifetime`, needs up to three seconds for a lookup and a dial, and yields within
     /// `lookupLifetime`. The delay also exceeds `grace`.
     package static let standardResumeDelay = TimeSpan.seconds(45)
+    /// How long a serving member must admit this peer before it resumes. The members of that group refute their deaths meanwhile.
+    private static let admissionDelay = TimeSpan.seconds(10)
 
     private let resumeDelay: TimeSpan
     private var census: Census?
@@ -39,8 +41,9 @@ package struct Arbiter: Sendable {
     private var completeAt = MonotonicTime.distantPast
     /// The time of the latest lookup in which at most half of the addresses were silent.
     private var confirmedAt = MonotonicTime.distantPast
-    /// The period in which this peer has had most of the listed addresses, or has been admitted by a serving member.
+    /// The period in which this peer has had most of the listed addresses.
     private var claim: ClosedRange<MonotonicTime>?
+    private var admittedSince: MonotonicTime?
     private var lastLossAt = MonotonicTime.distantPast
     private var deadline = MonotonicTime.distantFuture
     private(set) var hasYielded = false
@@ -60,6 +63,9 @@ package struct Arbiter: Sendable {
     var findsSilentAddress: Bool { silentCount(including: []) > 0 }
 
     func mayResume(now: MonotonicTime) -> Bool {
+        if let admittedSince, now >= max(admittedSince, lastLossAt) + Self.admissionDelay {
+            return true
+        }
         guard let claim, now < claim.upperBound + Self.lookupLifetime else { return false }
         return now >= max(claim.lowerBound, lastLossAt) + resumeDelay
     }
@@ -121,6 +127,7 @@ package struct Arbiter: Sendable {
         confirmedAt = confirmedAt - suspension
         census?.listedAt = nil
         claim = nil
+        admittedSince = nil
     }
 
     mutating func update(_ contact: Contact, now: MonotonicTime) {
@@ -134,9 +141,7 @@ package struct Arbiter: Sendable {
         if isArbitrating {
             weighCensus(contact, now: now)
         }
-        if contact.isAdmitted {
-            extendClaim(to: now, now: now)
-        }
+        admittedSince = contact.isAdmitted ? admittedSince ?? now : nil
 
         let isAlone = contact.memberCount == 1 && absent.isEmpty
         deadline = .distantFuture
@@ -167,7 +172,7 @@ package struct Arbiter: Sendable {
         }
         if census.listsMe, 2 * reachedCount(without: contact.silentMembers) > census.count {
             extendClaim(to: listedAt, now: now)
-        } else if !contact.isAdmitted {
+        } else {
             claim = nil
         }
     }

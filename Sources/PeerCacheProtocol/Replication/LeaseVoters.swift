@@ -40,6 +40,8 @@ struct LeaseVoters: Sendable {
     private var candidates = SortedMap<PeerID, MonotonicTime>()
     /// The time at which this peer sent the latest request that each member has answered, even if it has abstained.
     private var answeredAt = SortedMap<PeerID, MonotonicTime>()
+    /// The same for the latest request that each member has answered with an admission.
+    private var admittedAt = SortedMap<PeerID, MonotonicTime>()
     /// Whether this peer may have lost contact before it had copied its slots. It must not outvote a partner that has the only copy.
     private var isNewcomer = false
     private(set) var view: MembershipView?
@@ -105,6 +107,14 @@ struct LeaseVoters: Sendable {
         (others + askedNonVoters).filter { now >= lastResponse(of: $0) + duration }
     }
 
+    func isAdmitted(now: MonotonicTime) -> Bool {
+        admittedAt.values.contains { now < $0 + duration }
+    }
+
+    func isAdmitted(by peer: PeerID, now: MonotonicTime) -> Bool {
+        admittedAt[peer].map { now < $0 + duration } ?? false
+    }
+
     private func lastResponse(of peer: PeerID) -> MonotonicTime {
         guard peer != me else { return .distantFuture }
         return max(members[peer]?.renewedAt ?? .distantPast, answeredAt[peer] ?? .distantPast)
@@ -112,6 +122,9 @@ struct LeaseVoters: Sendable {
 
     mutating func record(_ answer: RenewalAnswer, from peer: PeerID, sentAt: MonotonicTime) {
         answeredAt.change(peer, default: sentAt) { $0 = max($0, sentAt) }
+        if answer == .admits {
+            admittedAt.change(peer, default: sentAt) { $0 = max($0, sentAt) }
+        }
         isNewcomer = isNewcomer && withholdsWeight
         guard answer != .abstains else { return }
         members.change(peer) { voter in
@@ -127,6 +140,7 @@ struct LeaseVoters: Sendable {
 
     mutating func discardAnswers(suspendedFor suspension: TimeSpan) {
         answeredAt = SortedMap()
+        admittedAt = SortedMap()
         members.updateAll { peer, voter in
             if peer == me {
                 voter.renewedAt = voter.renewedAt - suspension
@@ -176,6 +190,7 @@ struct LeaseVoters: Sendable {
     mutating func record(_ view: MembershipView) {
         self.view = view
         answeredAt.removeAll { peer, _ in view.member(peer)?.status.isPresent != true }
+        admittedAt.removeAll { peer, _ in view.member(peer) == nil }
     }
 
     /// Adds and removes members according to the latest view.

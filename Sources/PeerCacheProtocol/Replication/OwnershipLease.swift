@@ -48,8 +48,6 @@ package struct OwnershipLease: Sendable {
     private let ownVoteDuration: TimeSpan
     private var arbiter: Arbiter
     private var votes: LeaseVoters
-    /// The time at which this peer sent the latest request that a serving member has answered.
-    private var admittedAt = MonotonicTime.distantPast
     /// Whether this peer has finished searching for its cluster. It cannot hold the lease before that.
     private var hasJoined = false
     /// How the lease will be regained, as far as is known.
@@ -93,14 +91,15 @@ package struct OwnershipLease: Sendable {
     package func answer(to peer: PeerID, now: MonotonicTime) -> RenewalAnswer {
         if now < validUntil {
             let isCounted = votes.isPresent(peer) && !votes.isCandidate(peer)
-            return isCounted ? .admits : .votes
+            return isCounted ? .admits : .abstains
         }
-        return votes.phase != .starting && !votes.contains(peer) ? .abstains : .votes
+        let mayVote = votes.phase == .starting || votes.contains(peer) || votes.isAdmitted(by: peer, now: now)
+        return mayVote ? .votes : .abstains
     }
 
     /// Whether a member that serves has just accepted this peer as part of its group.
     package func isAdmitted(now: MonotonicTime) -> Bool {
-        now < admittedAt + duration
+        votes.isAdmitted(now: now)
     }
 
     /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
@@ -207,9 +206,6 @@ package struct OwnershipLease: Sendable {
         // Update the status first, so that a lapse is recorded even if this renewal restores the lease.
         tick(now: now)
         votes.record(answer, from: peer, sentAt: sentAt)
-        if answer == .admits {
-            admittedAt = max(admittedAt, sentAt)
-        }
         tick(now: now)
     }
 

@@ -2,8 +2,8 @@
 package enum RenewalAnswer: UInt64, Sendable {
     /// The member serves, and counts the peer as part of its group. Peers of 0.7.0 always give this answer.
     case admits = 0
-    /// The member votes for the lease, but does not serve or does not count the peer yet.
+    /// The member votes for the lease, but does not serve.
     case votes = 1
-    /// The member does not serve, and the peer is not one of its voters. Their votes together could otherwise make a second majority.
+    /// The peer is not one of the member's voters. Their votes together could otherwise make a second majority.
     case abstains = 2
 }

@@ -301,7 +301,9 @@ import Testing
             try await platform.wait(for: .seconds(50))
             #expect(platform.serving.count == 2)
             try platform.cutOff([peers[2]])
-            try await platform.wait(for: .seconds(15))
+            try await platform.wait(for: .seconds(12))
+            try platform.cutOff([peers[1]])
+            try await platform.wait(for: .seconds(5))
             try platform.move(peers[1], beside: peers[2])
             try await platform.wait(for: Self.longTime)
         }

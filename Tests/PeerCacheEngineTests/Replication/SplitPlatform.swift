@@ -50,6 +50,7 @@ final class SplitPlatform: Sendable {
         var tasks: [Task<Void, any Error>] = []
         var listings: [(since: MonotonicTime, addresses: [String])] = []
         var lookups: [Int: Lookups] = [:]
+        var readyAt: [Int: MonotonicTime] = [:]
 
         var listed: [String] { listings.last?.addresses ?? [] }
 
@@ -59,6 +60,8 @@ final class SplitPlatform: Sendable {
     }
 
     private static let firstPort = 7_600
+    /// By default, Kubernetes drops a pod after three failed probes, which are ten seconds apart.
+    private static let probeFailureTime = TimeSpan.seconds(20)
     private static let checkInterval = Duration.milliseconds(100)
 
     private let fixedListLength: Int?
@@ -192,8 +195,14 @@ final class SplitPlatform: Sendable {
 
     /// Imitates a Kubernetes Service without `publishNotReadyAddresses`, whose readiness probe is `/readyz`.
     func listOnlyReadyInstances() {
-        let addresses = instances.filter(\.peer.readiness.isReady).map { Self.address(at: $0.port) }
+        let now = ClusterClock.monotonicNow
+        let readyPorts = instances.filter(\.peer.readiness.isReady).map(\.port)
         state.withLock { state in
+            for port in readyPorts {
+                state.readyAt[port] = now
+            }
+            let ports = state.readyAt.filter { now < $0.value + Self.probeFailureTime }.keys.sorted()
+            let addresses = ports.map(Self.address)
             if state.listed != addresses {
                 state.list(addresses)
             }
@@ -219,7 +228,7 @@ final class SplitPlatform: Sendable {
     func wait(atMost limit: Duration, sourceLocation: SourceLocation = #_sourceLocation, until condition: () -> Bool) async throws {
         let deadline = ClusterClock.monotonicNow + TimeSpan(limit)
         while !condition() {
-            try #require(!doTwoGroupsServe, sourceLocation: sourceLocation)
+            try #require(!doTwoGroupsServe, "\(serving.map(\.engine.replicator.lease.voters))", sourceLocation: sourceLocation)
             try #require(ClusterClock.monotonicNow < deadline, "\(instances.map(\.peer.readiness.reasons))", sourceLocation: sourceLocation)
             try await ClusterClock.sleep(for: Self.checkInterval)
         }

@@ -99,6 +99,18 @@ import PeerCacheTestTraits
         #expect(lease.status == .lapsed)
     }
 
+    @Test func memberThatDoesNotServeVotesForAMemberThatAdmitsIt() {
+        var lease = joined(2, of: 2)
+        renew(&lease, by: [], during: 1...10)
+        lease.update(view(3, departed: [1]), now: Self.second(10))
+        #expect(lease.answer(to: id(3), now: Self.second(10)) == .abstains)
+        renew(&lease, by: [3], during: 11...19)
+        #expect(lease.answer(to: id(3), now: Self.second(19)) == .votes)
+        #expect(lease.status == .lapsed)
+        renew(&lease, by: [3], during: 20...21)
+        #expect(lease.status == .held)
+    }
+
     @Test(arguments: [RenewalAnswer.admits, .votes]) func onlyAServingMajorityStopsCountingALostMember(answer: RenewalAnswer) {
         var lease = joined(3, of: 3)
         renew(&lease, by: [2], during: 1...7)

@@ -324,11 +324,11 @@ import PeerCacheTestTraits
         )
         for slot in [pausedSlot, otherSlot] {
             let modes = cluster.pages.filter { $0.to == 0 }.compactMap { $0.modes[slot] }
-            let wasReplaced = modes.contains { mode in
-                guard case .replace = mode else { return false }
-                return true
-            }
-            #expect(wasReplaced, "\(modes)")
+            let replacement = try #require(modes.first(where: \.isReplacement))
+            #expect(
+                replacement.isDiverged == (!takesNewOrigin && slot == pausedSlot),
+                "within one origin, the owner's removals still count"
+            )
         }
     }
 
