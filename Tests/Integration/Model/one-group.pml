@@ -83,12 +83,12 @@ inline end(other, isWitnessed) {
     j = 0;
 }
 
-/* Sets `reached` to the members that answer `i`. A member that does not serve votes only for its own voters. */
+/* Sets `reached` to the members that answer `i`. A member that does not serve votes only for its own voters, and for those that serve. */
 inline countVotes() {
     reached = GROUP(i) & ~ended[i];
 #ifndef VOTE_FOR_ANYONE
     for (j : 0 .. ADDRESSES - 1) {
-        reached = reached & ~(HAS(admitted & ~serving, j) && !HAS(voters[j] & ~ended[j], i) -> BIT(j) : 0);
+        reached = reached & ~(HAS(admitted & ~serving, j) && !HAS((voters[j] & ~ended[j]) | serving, i) -> BIT(j) : 0);
     }
 #endif
     hasVotes = IS_MAJORITY(reached);
@@ -165,7 +165,6 @@ inline followDiscovery() {
     :: lost != 0 -> OLDER(claimedFor[i], RESUME_DELAY);
 #endif
     :: isFresh && HAS(answer, i) && 2 * COUNT(answer & group) > COUNT(answer) -> OLDER(claimedFor[i], RESUME_DELAY);
-    :: !HAS(serving, i) && (wasServing & group) != 0 -> OLDER(claimedFor[i], RESUME_DELAY);
     :: else -> claimedFor[i] = 0;
     fi
 }
@@ -187,6 +186,11 @@ inline decide() {
             voters[i] = voters[i] & ~lost;
             yielded = yielded & ~BIT(i);
             serving = serving | BIT(i);
+        :: !HAS(wasServing, i) && (wasServing & group) != 0 && sinceLoss[i] >= CONFIRMATION ->
+            /* A serving member has admitted this instance, which serves again once discovery confirms it. */
+            absent[i] = absent[i] | lost;
+            voters[i] = (voters[i] & ~lost) | group;
+            serving = serving & ~BIT(i);
         :: else -> serving = serving & ~BIT(i);
         fi
     fi
