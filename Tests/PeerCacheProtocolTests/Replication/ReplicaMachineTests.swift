@@ -324,7 +324,7 @@ import PeerCacheTestTraits
         )
         for slot in [pausedSlot, otherSlot] {
             let modes = cluster.pages.filter { $0.to == 0 }.compactMap { $0.modes[slot] }
-            let replacement = try #require(modes.first(where: \.isReplacement))
+            let replacement = try #require(modes.first { $0.isReplacement })
             #expect(
                 replacement.isDiverged == (!takesNewOrigin && slot == pausedSlot),
                 "within one origin, the owner's removals still count"
