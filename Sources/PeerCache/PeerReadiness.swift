@@ -110,6 +110,8 @@ extension CachePeer {
         case .undiscovered:
             reasons.append("`discovery` has not returned a result yet; see the log for the cause")
         case .foreign(let address, let reason):
+            // An instance that cannot join must not make the one that serves unready. Otherwise a bad deploy would stop both.
+            guard reason == .cluster || reason == .region || !cluster.lifecycle.hasJoined else { break }
             let rejection = "no other peer was found, and \(address) cannot be joined: \(reason.advice)"
             reasons.append(rejection)
             joinRejections.append(rejection)

@@ -82,14 +82,37 @@ import PeerCacheTestTraits
                     #expect(log.lines.filter { $0.contains(advice) }.count == 1)  // The rejection is logged once, not once per attempt.
                     let reasons = foreignPeer.readiness.reasons.joined()
                     #expect(reasons.contains(address), "\(reasons)")
-                    #expect(reasons.contains(advice) != advice.contains("hashKey"), "\(reasons)")
+                    #expect(reasons.contains(advice), "\(reasons)")
                     // The admin page recognizes a rejected join by these words.
-                    #expect(reasons.contains(" cannot be joined: ") == reasons.contains(advice), "\(reasons)")
+                    #expect(reasons.contains(" cannot be joined: "), "\(reasons)")
                     foreignPeer.warnIfAlone()
                     #expect(log.lines.contains { $0.contains("warning No other peers found") && $0.contains(address) })
                 }
             }
             #expect(peers.allSatisfy { $0.snapshot().memberCount == 2 })
+        }
+    }
+
+    @Test func singleInstanceStaysReadyBesideOneThatCannotJoin() async throws {
+        final class Listing: PeerDiscovery {
+            let addresses = Lock<[String]>([])
+
+            func peers() -> [String] {
+                addresses.withLock { $0 }
+            }
+        }
+        let listing = Listing()
+        let configuration = testConfiguration { $0.discovery = .custom(listing) }
+        try await withRunningPeer(configuration) { established in
+            try await eventually("the first instance is ready") { established.readiness.isReady }
+            let address = try #require(established.address)
+            let wrongHashKey = testConfiguration(seeds: [address]) { $0.hashKey = [UInt8](repeating: 7, count: 16) }
+            try await withRunningPeer(wrongHashKey) { newcomer in
+                let listed = [address, try #require(newcomer.address)]
+                listing.addresses.withLock { $0 = listed }
+                try await eventually("the first instance has dialled the second") { established.transport.bootstrapStatus != nil }
+                #expect(established.readiness.reasons.isEmpty)
+            }
         }
     }
 
