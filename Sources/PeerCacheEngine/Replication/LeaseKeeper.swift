@@ -97,6 +97,12 @@ package final class LeaseKeeper: Sendable {
         return !Set(voters).isSubset(of: members.map(\.id))
     }
 
+    /// Lets this peer win ties again once it has fetched its slots. The caller must hold the replicator's lock.
+    func finishCatchingUp(if hasFetchedSlots: () -> Bool) {
+        guard state.withLock({ $0.lease.isCatchingUp }), hasFetchedSlots() else { return }
+        state.withLock { $0.lease.finishCatchingUp() }
+    }
+
     /// Makes the lease permanent, for a peer that runs without a network.
     package func holdForever() {
         state.withLock { state in

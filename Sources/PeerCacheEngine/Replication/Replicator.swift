@@ -267,6 +267,9 @@ package final class Replicator: Sendable {
         }
         handle(demanded.isEmpty ? .tick : .demand(demanded))
         resumption.tick()
+        state.withLock { state in
+            lease.finishCatchingUp { state.machine.unsettledCount == 0 }
+        }
     }
 
     /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.

@@ -17,8 +17,8 @@ package struct Arbiter: Sendable {
         /// The time since which every voter has responded.
         var allRespondedAt: MonotonicTime
         var silentMembers: [PeerID]
-        /// Whether a member that serves has just admitted this peer.
-        var isAdmitted: Bool
+        /// The time of the latest admission, if a member that serves has just admitted this peer.
+        var admittedAt: MonotonicTime?
     }
 
     /// How long a group serves without the help of discovery, after it was last complete.
@@ -43,7 +43,8 @@ package struct Arbiter: Sendable {
     private var confirmedAt = MonotonicTime.distantPast
     /// The period in which this peer has had most of the listed addresses.
     private var claim: ClosedRange<MonotonicTime>?
-    private var admittedSince: MonotonicTime?
+    /// The period in which serving members have admitted this peer.
+    private var admission: ClosedRange<MonotonicTime>?
     private var lastLossAt = MonotonicTime.distantPast
     private var deadline = MonotonicTime.distantFuture
     private(set) var hasYielded = false
@@ -63,7 +64,7 @@ package struct Arbiter: Sendable {
     var findsSilentAddress: Bool { silentCount(including: []) > 0 }
 
     func mayResume(now: MonotonicTime) -> Bool {
-        if let admittedSince, now >= max(admittedSince, lastLossAt) + Self.admissionDelay {
+        if let admission, admission.upperBound >= max(admission.lowerBound, lastLossAt) + Self.admissionDelay {
             return true
         }
         guard let claim, now < claim.upperBound + Self.lookupLifetime else { return false }
@@ -127,7 +128,7 @@ package struct Arbiter: Sendable {
         confirmedAt = confirmedAt - suspension
         census?.listedAt = nil
         claim = nil
-        admittedSince = nil
+        admission = nil
     }
 
     mutating func update(_ contact: Contact, now: MonotonicTime) {
@@ -141,7 +142,7 @@ package struct Arbiter: Sendable {
         if isArbitrating {
             weighCensus(contact, now: now)
         }
-        admittedSince = contact.isAdmitted ? admittedSince ?? now : nil
+        admission = contact.admittedAt.map { latest in min(admission?.lowerBound ?? latest, latest)...latest }
 
         let isAlone = contact.memberCount == 1 && absent.isEmpty
         deadline = .distantFuture
@@ -151,7 +152,7 @@ package struct Arbiter: Sendable {
         let isComplete = absent.isEmpty && contact.silentMembers.isEmpty && !findsSilentAddress
         if now >= deadline {
             hasYielded = true
-        } else if isComplete || contact.isAdmitted {
+        } else if isComplete || admission != nil {
             hasYielded = false
         }
     }

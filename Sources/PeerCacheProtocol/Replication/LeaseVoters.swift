@@ -42,8 +42,8 @@ struct LeaseVoters: Sendable {
     private var answeredAt = SortedMap<PeerID, MonotonicTime>()
     /// The same for the latest request that each member has answered with an admission.
     private var admittedAt = SortedMap<PeerID, MonotonicTime>()
-    /// Whether this peer may have lost contact before it had copied its slots. It must not outvote a partner that has the only copy.
-    private var isNewcomer = false
+    /// Whether this peer has joined or returned, and has not fetched its slots yet. It must not outvote a partner that has newer values.
+    var isCatchingUp = false
     private(set) var view: MembershipView?
     var phase = Phase.starting
 
@@ -96,7 +96,7 @@ struct LeaseVoters: Sendable {
         view?.member(peer)?.status.isPlaced ?? false
     }
 
-    private var withholdsWeight: Bool { view?.member(me)?.record.withholdsWeight == true }
+    var withholdsWeight: Bool { view?.member(me)?.record.withholdsWeight == true }
 
     // MARK: Answers
 
@@ -107,8 +107,9 @@ struct LeaseVoters: Sendable {
         (others + askedNonVoters).filter { now >= lastResponse(of: $0) + duration }
     }
 
-    func isAdmitted(now: MonotonicTime) -> Bool {
-        admittedAt.values.contains { now < $0 + duration }
+    /// The time of the latest request that a serving member has answered with an admission, unless that has expired.
+    func latestAdmission(now: MonotonicTime) -> MonotonicTime? {
+        admittedAt.values.filter { now < $0 + duration }.max()
     }
 
     func isAdmitted(by peer: PeerID, now: MonotonicTime) -> Bool {
@@ -125,7 +126,6 @@ struct LeaseVoters: Sendable {
         if answer == .admits {
             admittedAt.change(peer, default: sentAt) { $0 = max($0, sentAt) }
         }
-        isNewcomer = isNewcomer && withholdsWeight
         guard answer != .abstains else { return }
         members.change(peer) { voter in
             voter.renewedAt = max(voter.renewedAt, sentAt)
@@ -168,7 +168,7 @@ struct LeaseVoters: Sendable {
 
     /// Returns the latest time that a majority of the voters reach. Exactly half is enough if it includes the voter with the lowest ID.
     func majorityTime(_ time: (Voter) -> MonotonicTime) -> MonotonicTime {
-        let firstWeight = isNewcomer && isFirstOfPair ? Self.voteWeight : Self.tieBreakingVoteWeight
+        let firstWeight = isCatchingUp && isFirstOfPair ? Self.voteWeight : Self.tieBreakingVoteWeight
         let votes = members.values.prefix(Self.countMax).enumerated().map { position, voter in
             (time: time(voter), weight: position == 0 ? firstWeight : Self.voteWeight)
         }
@@ -204,11 +204,6 @@ struct LeaseVoters: Sendable {
             voter.isLost = view.member(peer)?.cause == .silent
         }
         removeDepartedMembers(findsSilentAddress: findsSilentAddress, now: now)
-        if phase == .starting {
-            isNewcomer = withholdsWeight
-        } else if members.count == 1 {
-            isNewcomer = false
-        }
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
         guard phase != .lapsed else {
             candidates = SortedMap()

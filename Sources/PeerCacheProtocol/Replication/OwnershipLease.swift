@@ -99,7 +99,7 @@ package struct OwnershipLease: Sendable {
 
     /// Whether a member that serves has just accepted this peer as part of its group.
     package func isAdmitted(now: MonotonicTime) -> Bool {
-        votes.isAdmitted(now: now)
+        votes.latestAdmission(now: now) != nil
     }
 
     /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
@@ -148,6 +148,15 @@ package struct OwnershipLease: Sendable {
 
     package mutating func acknowledge(_ change: Change) {
         handledGeneration = change.generation
+    }
+
+    /// Whether the driver must call ``finishCatchingUp()`` once the ``ReplicaMachine`` has no slot left to fetch.
+    package var isCatchingUp: Bool { votes.isCatchingUp && !votes.withholdsWeight && validUntil > .distantPast }
+
+    package mutating func finishCatchingUp() {
+        if isCatchingUp {
+            votes.isCatchingUp = false
+        }
     }
 
     package var voters: [PeerID] { votes.others }
@@ -269,7 +278,7 @@ package struct OwnershipLease: Sendable {
             hasVotes: now < expiry,
             allRespondedAt: allRespondedAt,
             silentMembers: isAnySilent ? votes.silentMembers(now: now) : [],
-            isAdmitted: isAdmitted(now: now)
+            admittedAt: votes.latestAdmission(now: now)
         )
     }
 
@@ -307,6 +316,7 @@ package struct OwnershipLease: Sendable {
             aloneGeneration = generation
         }
         status = .held
+        votes.isCatchingUp = votes.phase != .starting || votes.withholdsWeight
         votes.phase = .serving
         comeback = .withMajority
         followView(now: now)

@@ -111,6 +111,31 @@ import PeerCacheTestTraits
         #expect(lease.status == .held)
     }
 
+    /// Returns the lease of the second of three members. It has lost the first, and the third has replaced that one without its knowledge.
+    private func admittedByAStranger(during seconds: ClosedRange<Int64>) -> OwnershipLease {
+        var lease = joined(2, of: 2)
+        renew(&lease, by: [], during: 1...10)
+        lease.update(view(3, departed: [1]), now: Self.second(10))
+        renew(&lease, by: [3], during: seconds)
+        return lease
+    }
+
+    @Test func admissionsThatHaveEndedDoNotLetAMinorityResume() {
+        var lease = admittedByAStranger(during: 11...19)
+        renew(&lease, by: [], during: 20...30)
+        #expect(lease.status == .lapsed)
+    }
+
+    @Test(arguments: [false, true]) func returningMemberWinsATieOnlyAfterFetchingItsSlots(hasFetchedSlots: Bool) throws {
+        var lease = admittedByAStranger(during: 11...21)
+        lease.acknowledge(try #require(lease.pendingChange))
+        if hasFetchedSlots {
+            lease.finishCatchingUp()
+        }
+        renew(&lease, by: [], during: 22...30)
+        #expect((lease.status == .held) == hasFetchedSlots)
+    }
+
     @Test(arguments: [RenewalAnswer.admits, .votes]) func onlyAServingMajorityStopsCountingALostMember(answer: RenewalAnswer) {
         var lease = joined(3, of: 3)
         renew(&lease, by: [2], during: 1...7)
