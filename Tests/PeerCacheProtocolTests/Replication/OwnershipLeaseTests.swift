@@ -34,11 +34,12 @@ import PeerCacheTestTraits
         return lease
     }
 
-    private func renew(_ lease: inout OwnershipLease, by voters: [Int], during seconds: ClosedRange<Int64>) {
+    private func renew(_ lease: inout OwnershipLease, by voters: [Int], answer: RenewalAnswer = .admits, during seconds: ClosedRange<Int64>)
+    {
         for second in seconds {
             lease.tick(now: Self.second(second))
             for voter in voters {
-                lease.renew(by: id(voter), sentAt: Self.second(second), now: Self.second(second))
+                lease.renew(by: id(voter), answer: answer, sentAt: Self.second(second), now: Self.second(second))
             }
         }
     }
@@ -207,7 +208,15 @@ import PeerCacheTestTraits
     @Test func newcomersDoNotMakeMinorityAuthoritative() {
         var lease = joined(1, of: 3)
         lease.update(view(6, departed: [2, 3]), now: Self.second(8))
-        renew(&lease, by: [4, 5, 6], during: 9...20)
+        renew(&lease, by: [4, 5, 6], answer: .votes, during: 9...120)
+        #expect(lease.status == .lapsed)
+    }
+
+    @Test func lostMemberDoesNotVoteForItsOwnRemoval() {
+        var lease = joined(2, of: 2)
+        renew(&lease, by: [1], during: 1...5)
+        lease.update(view(2, departed: [1]), now: Self.second(6))
+        renew(&lease, by: [], during: 7...10)
         #expect(lease.status == .lapsed)
     }
 
