@@ -200,7 +200,9 @@ extension GossipMachine {
         // Neither this peer nor the accused member can serve as a contact.
         let possibleContacts = max(0, memberCount - 2)
         let hasEnoughContacts = crashVote.contacts.count >= min(Self.contactsRequired, possibleContacts)
-        return hasEnoughContacts && healthScore <= Self.voterHealthScoreMax && now >= votingResumesAt
+        // In a pair, any silence of the partner raises the score. Without this peer's vote, the crash would count as a split.
+        let isHealthy = memberCount <= 2 || healthScore <= Self.voterHealthScoreMax
+        return hasEnoughContacts && isHealthy && now >= votingResumesAt
     }
 
     /// Declares the member crashed if a majority of its watchers have voted. Watchers that are themselves suspected do not count. In a

@@ -85,6 +85,20 @@ import PeerCacheTestTraits
         #expect(refuse(bench, answering: [], for: .milliseconds(200)).events == [.dead(peer.id, cause: .crashed)])
     }
 
+    /// Refutations raise the health score, as they do when a split has just ended.
+    @Test func clusterOfTwoConfirmsCrashDespiteABadHealthScore() throws {
+        let (bench, connections) = try bench([7])
+        let connection = try #require(connections[7])
+        for _ in 0..<4 {
+            let me = try #require(bench.machine.snapshot().member(GossipBench.id(5)))
+            let suspicion = MemberUpdate(Member(me.record, status: .suspect), withRecord: false)
+            _ = bench.handle(.message(.updates(placement: 0, [suspicion]), from: peer.id, on: connection))
+        }
+        try #require(bench.machine.healthScore > 1)
+        _ = breakConnection(bench, connections, answering: [])
+        #expect(refuse(bench, answering: [], for: .milliseconds(1_200)).events.contains(.dead(peer.id, cause: .crashed)))
+    }
+
     /// A firewall that answers with ICMP errors refuses new connections, but lets the open one run into its timeout.
     @Test(arguments: [nil, GossipMachine.ConnectionOutcome.timedOut, .refused])
     func refusalsConfirmNoCrashUnlessTheMemberHasClosedItsConnection(outcome: GossipMachine.ConnectionOutcome?) throws {
