@@ -127,7 +127,10 @@ package final class CacheTier: BackingStore {
     }
 
     package func retire() {
-        tier.state.withLock { $0.watermarks[index] = nil }
+        tier.state.withLock { state in
+            state.watermarks[index] = nil
+            state.unreportedWatermarks[index] = nil
+        }
     }
 
     // MARK: Reads

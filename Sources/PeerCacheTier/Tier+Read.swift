@@ -41,7 +41,11 @@ extension Tier {
 
         // A durable store may have come back without the latest `removeAll`.
         let invalidThrough = max(watermark.stamp, expected.watermark?.stamp ?? .zero, distrusted)
-        guard let record = entryValue.flatMap(TierRecord.init), record.stamp > invalidThrough else { return .miss }
+        guard let record = entryValue.flatMap(TierRecord.init) else { return .miss }
+        guard record.stamp > invalidThrough else {
+            reportLostWatermark(of: cache, rejecting: record)
+            return .miss
+        }
         if case .value(_, _, _, let hash) = record.content, hash != TierRecord.datasetHash(watermark.datasetID, for: cache) {
             return .miss
         }

@@ -76,12 +76,25 @@ extension Tier {
             case .valid:
                 break
             case .invalidated(let reason):
-                warnOfInvalidation(because: reason, cache: cache.descriptor)
+                warnOfInvalidation(because: reason)
             case .foundOtherDataset:
                 // Reconnect to read the dataset ID again.
                 markFailed("other peers found a different dataset in the store", isServerChange: true)
                 return
             }
+        }
+    }
+
+    /// Logs a warning if a rejected value shows that the store had lost the cache's watermark.
+    func reportLostWatermark(of cache: CacheDescriptor, rejecting record: TierRecord) {
+        guard case .value = record.content else { return }
+        let wasLost = state.withLock { state in
+            guard let stamp = state.unreportedWatermarks[cache.index], record.stamp <= stamp else { return false }
+            state.unreportedWatermarks[cache.index] = nil
+            return true
+        }
+        if wasLost {
+            warnOfInvalidation(because: "the store has evicted or deleted the watermark of the cache \(cache.name)")
         }
     }
 
@@ -123,6 +136,7 @@ extension Tier {
                 // The store may have evicted the watermark, which may have recorded a `removeAll`. Removed entries must not come back, so
                 // trust only the entries that were written after this peer registered the cache.
                 watermark = TierWatermark(stamp: registeredAt, in: dataset)
+                state.unreportedWatermarks[cache.index] = registeredAt
             }
             state.watermarks[cache.index] = watermark
             state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)

@@ -210,7 +210,7 @@ extension Tier {
     /// The tick reports an overflow, because keys are queued under a lock of the cache's store.
     func reportOverflow() {
         let hasOverflowed = state.withLock { exchange(&$0.hasUnreportedOverflow, with: false) }
-        if hasOverflowed, overflowLog.admits() {
+        if hasOverflowed {
             warnOfInvalidation(because: "the queue of unsent changes has overflowed")
         }
     }

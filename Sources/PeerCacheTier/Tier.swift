@@ -36,6 +36,9 @@ package final class Tier: Plugin {
         /// The watermark of each cache. Entries in the store are invalid if their stamp is at or below the watermark. This peer sees every
         /// `removeAll`, so it can restore a watermark that the store has lost.
         var watermarks: [CacheIndex: TierWatermark] = [:]
+        /// The stamps of the watermarks that this peer has created because the store had none. That is normal for a new cache, so it is
+        /// reported only when such a stamp rejects a value.
+        var unreportedWatermarks: [CacheIndex: Stamp] = [:]
         /// The time of the next check that the watermarks are still in the store.
         var nextWatermarkCheck = MonotonicTime.distantPast
         /// Whether this peer has yet to begin a resend of all its entries.
@@ -75,7 +78,8 @@ package final class Tier: Plugin {
     /// Signals changes of the link and of the known watermarks.
     let linkChanges = ChangeSignal()
     private let slowLinkLog = LogThrottle<SingleTopic>(interval: .seconds(60))
-    let overflowLog = LogThrottle<SingleTopic>(interval: .seconds(60))
+    /// One event usually invalidates all caches, so each reason is logged once.
+    private let invalidationLog = LogThrottle<String>(interval: .seconds(10))
 
     /// The time limit for an attempt to connect. It is at least a second, because an attempt takes several round trips.
     private var connectTimeout: TimeSpan { max(timeout, .seconds(1)) }
@@ -389,12 +393,12 @@ package final class Tier: Plugin {
     }
 
     /// Reports that values in the store have become invalid without a request from the application.
-    func warnOfInvalidation(because reason: String, cache: CacheDescriptor? = nil) {
-        var metadata: Logger.Metadata = [LogKey.reason.rawValue: "\(reason)"]
-        if let cache {
-            metadata[LogKey.cache.rawValue] = "\(cache.name)"
-        }
-        logger.warning("Tier may have lost writes; ignoring its earlier values. Values in memory stay valid", metadata: metadata)
+    func warnOfInvalidation(because reason: String) {
+        guard invalidationLog.admits(reason) else { return }
+        logger.warning(
+            "Tier may have lost writes; ignoring its earlier values. Values in memory stay valid",
+            metadata: [LogKey.reason.rawValue: "\(reason)"]
+        )
     }
 
     /// Marks the connection as failed because the store has behaved unexpectedly.

@@ -97,6 +97,22 @@ import Testing
         }
     }
 
+    @Test func lostWatermarkIsReportedButAClearIsNot() async throws {
+        try await server.run { url in
+            try await withCache(at: url) { cache, _ in
+                try await cache.set(1, "removed")
+                try await cache.removeAll()
+                try await cache.expect(1, nil)
+                try await cache.set(2, "lost")
+            }
+            #expect(invalidationWarnings.isEmpty)
+            server[watermarkKey] = nil
+            try await withCache(at: url) { cache, _ in try await cache.expect(2, nil) }
+            #expect(invalidationWarnings.count == 1)
+            #expect(invalidationWarnings.allSatisfy { $0.contains("watermark") })
+        }
+    }
+
     @Test(arguments: [false, true]) func loginWaitsForTheNewPrimary(closesConnections: Bool) async throws {
         try await server.run { url in
             var id = ""
