@@ -23,6 +23,8 @@ public struct SessionStore: Sendable {
     static let requestDurationMax = Duration.seconds(600)
     /// The number of random 64-bit words in a session ID.
     private static let idWordCount = 4
+    /// The errors after which a call for another key may still succeed.
+    private static let failuresOfOneKey: [PeerCacheError.Code] = [.peerUnreachable, .quorumUnavailable, .indeterminate, .overloaded]
 
     private let cache: ByteCache
     private let logins: UserLogins
@@ -426,7 +428,7 @@ public struct SessionStore: Sendable {
             if let alternate = keys.alternate {
                 try await cache.remove(alternate)
             }
-        } catch let error as PeerCacheError where [.peerUnreachable, .quorumUnavailable, .indeterminate].contains(error.code) {
+        } catch let error as PeerCacheError where Self.failuresOfOneKey.contains(error.code) {
             // The session is almost always under the hashed key, whose owner may be reachable.
             try await cache.remove(keys.hashed)
             throw PeerCacheError(.indeterminate, "The session may still exist, because one of its keys was not removed.", underlying: error)
