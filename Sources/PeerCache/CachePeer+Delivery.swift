@@ -1,4 +1,5 @@
 internal import PeerCacheEngine
+internal import PeerCacheTier
 
 /// The part of a graceful shutdown that delivers unacknowledged invalidations. Their calls have returned, so only this peer can retry them.
 extension CachePeer {
@@ -7,7 +8,17 @@ extension CachePeer {
 
     /// The number of invalidated keys, tags and caches whose old values may still be cached.
     var undeliveredInvalidationCount: Int {
-        hasUndeliveredInvalidations ? engine.pendingRemovals.pendingCount : 0
+        let pendingCount = hasUndeliveredInvalidations ? engine.pendingRemovals.pendingCount : 0
+        return pendingCount + (tier?.strandedInvalidationCount ?? 0)
+    }
+
+    /// Whether this member has acknowledged its own invalidations, because it has found none of the others that it was told to look for.
+    var hasInvalidatedAlone: Bool {
+        if case .none = configuration.discovery.kind {
+            return false
+        }
+        guard !cluster.isObserver, !configuration.isInDevelopmentMode, let view = cluster.routing.view else { return false }
+        return engine.links.hasInvalidatedAnyCache && view.members.allSatisfy { $0.record.id == cluster.me }
     }
 
     private var hasUndeliveredInvalidations: Bool { !engine.pendingRemovals.isIdle && !isDevelopmentClusterAbsent }
@@ -48,16 +59,16 @@ extension CachePeer {
         await engine.removalRetrier.retry(until: max(deadline, earliestEnd)) {
             hasUndeliveredInvalidations && (ClusterClock.monotonicNow < earliestEnd || mayHaveRecipient())
         }
+        for plugin in engine.plugins.all {
+            await plugin.drain(until: max(deadline, ClusterClock.monotonicNow + Self.drainTimeMin))
+        }
+
         let undeliveredCount = undeliveredInvalidationCount
         if undeliveredCount > 0 {
             cluster.logger.warning(
                 "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
                 metadata: [LogKey.waiting.rawValue: "\(undeliveredCount)"]
             )
-        }
-
-        for plugin in engine.plugins.all {
-            await plugin.drain(until: max(deadline, ClusterClock.monotonicNow + Self.drainTimeMin))
         }
     }
 }

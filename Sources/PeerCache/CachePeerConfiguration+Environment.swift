@@ -61,7 +61,7 @@ extension CachePeerConfiguration {
                 "other machines can reach this address, so set PEERCACHE_ADMIN_TOKEN to the output of `openssl rand -hex 16`"
             )
         }
-        guard let productionSetting = Self.firstProductionSetting(in: settings) else {
+        guard let productionSetting = Self.productionSettings.first(where: { settings.text($0, isSecret: true) != nil }) else {
             useDevelopmentAddresses(in: .current)
             buildWithoutSettings = build
             return
@@ -78,10 +78,6 @@ extension CachePeerConfiguration {
     /// The settings that turn off development mode. If it stayed on despite one of them, each machine would silently form its own cluster.
     /// One TLS setting is enough here, because the parser requires all four.
     private static let productionSettings = ["dns", "peers", "secretFile", "secret", "tlsCertificate", "bind", "advertise", "otherRegion"]
-
-    static func firstProductionSetting(in settings: Settings) -> String? {
-        productionSettings.first { settings.text($0, isSecret: true) != nil }
-    }
 
     /// One sentence of advice for each setting that a production peer needs and does not have.
     private var missingProductionSettings: [String] {

@@ -26,7 +26,7 @@ extension CachePeerConfiguration {
     /// - `tierDurable`: `true` if the values in the tier stay valid after its server restarts.
     ///
     /// Unlike ``fromEnvironment(cluster:environment:logger:)``, this has no development mode, and `bind` defaults to 127.0.0.1:7600.
-    /// Without an address, a secret or a certificate, a release build starts only in its checkout.
+    /// Without `dns` or `peers`, a release build starts only in its checkout.
     /// A list can be a comma-separated string. Unknown `PEERCACHE_` variables in the process's environment are logged as warnings.
     ///
     /// - Throws: ``PeerCacheError/Code/invalidConfiguration`` for an invalid setting. The message names it, its value and the fix.
@@ -39,7 +39,7 @@ extension CachePeerConfiguration {
         let settings = Settings(config, logger: logger)
         settings.warnOfUnknownVariables(in: ProcessInfo.processInfo.environment)
         try self.init(settings)
-        if Self.firstProductionSetting(in: settings) == nil {
+        if case .none = discovery.kind {
             buildWithoutSettings = .current
         }
     }

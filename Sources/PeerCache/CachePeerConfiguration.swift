@@ -38,7 +38,7 @@ public struct CachePeerConfiguration: Sendable {
 
     /// The number of consecutive ports after `bind.port` to try if that port is in use. Choosing another port resets it.
     var fallbackPortCount: UInt16 = 0
-    /// The kind of this build, if the settings were read but none of them is for production. Choosing a host or a discovery resets it.
+    /// The kind of this build, if the settings were read but name no other instances. Choosing a host or a discovery resets it.
     var buildWithoutSettings: BuildKind?
 
     /// The address at which other peers reach this one. It must not be a wildcard such as 0.0.0.0. Port 0 stands for the listening port. If

@@ -116,6 +116,13 @@ package final class CacheLinks: Sendable {
         }
     }
 
+    /// Whether the application has invalidated anything in this process.
+    package var hasInvalidatedAnyCache: Bool {
+        state.withLock { state in
+            state.nodes.values.contains { $0.hasInvalidated.load(ordering: .sequentiallyConsistent) }
+        }
+    }
+
     private func hasInvalidated(_ baseName: String) -> Bool {
         let node = state.withLock { $0.nodes[baseName] }
         return node?.hasInvalidated.load(ordering: .sequentiallyConsistent) ?? false

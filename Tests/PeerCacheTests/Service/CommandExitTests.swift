@@ -1,3 +1,5 @@
+import Foundation
+import PeerCacheCore
 import PeerCacheTestTraits
 import ServiceLifecycle
 import Testing
@@ -7,11 +9,23 @@ import Testing
 
 /// Tests the exit status of a command. Each command runs in a process of its own, together with its server.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct CommandExitTests {
+    /// Lists only the command itself.
+    private final class OwnAddress: PeerDiscovery {
+        let peer = Lock<CachePeer?>(nil)
+
+        func peers() async throws -> [String] {
+            [peer.withLock { $0?.address }].compactMap(\.self)
+        }
+    }
+
     private struct Command {
         let process: CacheProcess
         let prices: Cache<Int, String>
 
-        init(isServerReachable: Bool) async throws {
+        init(isServerReachable: Bool, checksExit: Bool = true) async throws {
+            if checksExit {
+                CommandExit.installCheck()
+            }
             let server = try CachePeer(configuration: testConfiguration())
             _ = server.cache("prices", key: Int.self, value: String.self, options: .reloadable())
             try await server.start()
@@ -55,9 +69,46 @@ import Testing
             await command.prices.invalidate(1)
             await command.process.stop()
             print("The database is closed.")
+            // The testing library discards all output that follows the end of this closure.
+            exit(EXIT_SUCCESS)
         }
         #expect(String(decoding: result.standardOutputContent, as: UTF8.self).contains("The database is closed."))
         #expect(String(decoding: result.standardErrorContent, as: UTF8.self).contains("1 invalidation was not delivered"))
+    }
+
+    @Test func commandDoesNotChangeTheStatusOfATestRunner() async {
+        await #expect(processExitsWith: .success) {
+            let command = try await Command(isServerReachable: false, checksExit: false)
+            await command.prices.invalidate(1)
+            #expect(command.process.peer.undeliveredInvalidationCount == 1)
+        }
+    }
+
+    @Test func failureOfAnEarlierCommandIsKept() async {
+        await #expect(processExitsWith: .exitCode(1)) {
+            let first = try await Command(isServerReachable: false)
+            await first.prices.invalidate(1)
+            await first.process.stop()
+            _ = try await Command(isServerReachable: true)
+        }
+    }
+
+    @Test func memberThatFindsNoServerFails() async {
+        await #expect(processExitsWith: .exitCode(1)) {
+            let discovery = OwnAddress()
+            CommandExit.installCheck()
+            let process = try CacheProcess(cluster: "test", mode: .command, environment: [:]) { configuration in
+                configuration = testConfiguration()
+                configuration.discovery = .custom(discovery)
+            }
+            discovery.peer.withLock { $0 = process.peer }
+            let prices = process.peer.cache("prices", key: Int.self, value: String.self, options: .reloadable())
+            try await process.start()
+            try await eventually("the command is ready", seconds: 90) { process.peer.readiness.isReady }
+            await prices.invalidate(1)
+            await process.stop()
+            #expect(process.peer.hasInvalidatedAlone)
+        }
     }
 
     @Test func commandInAServiceGroupFails() async {

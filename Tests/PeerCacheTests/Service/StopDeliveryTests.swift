@@ -89,6 +89,7 @@ import Testing
             await changePrices(on: caller)
             try await stop(caller) { try setLinks(of: caller, to: cluster, areBlocked: false) }
             try await expectNewPrices(in: cluster)
+            #expect(!caller.hasInvalidatedAlone)
         }
     }
 
