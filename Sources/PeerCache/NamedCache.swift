@@ -26,9 +26,9 @@ extension CacheOptions {
     /// The caches from which this cache's values are known to be built, at most 32. Defaults to none.
     ///
     /// PeerCache records which keys of other caches a loader or a `getOrLoad` closure reads. When one of those keys changes, the loaded
-    /// value is invalidated too. A cache that is not listed here becomes an input at its first such read. List it if a batch loader reads
-    /// it, or if the read may run in a detached task. Every write to an input waits for all peers. A strict cache can be an input, but
-    /// cannot depend on other caches. See `docs/tags.md, "Derived values"`.
+    /// value is invalidated too. A reloadable cache also discovers unlisted inputs, at their first read. List a cache if a batch loader
+    /// reads it, or if the read may run in a detached task. Every write to an input waits for all peers. A strict cache can be an input,
+    /// but cannot depend on other caches. See `docs/tags.md, "Derived values"`.
     public var dependsOn: [any NamedCache] {
         get { inputNames.map(Input.init) }
         set { inputNames = Set(newValue.map(\.name)).sorted() }

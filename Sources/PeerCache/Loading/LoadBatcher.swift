@@ -170,8 +170,8 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
 
     private func addWaiter(_ waiter: Waiter, id: WaiterID, origin: Origin) {
-        let recordsInputs = waiter.context?.inputs != nil
-        let keysMax = recordsInputs ? min(countMax, InputRecorder.batchKeysMax) : countMax
+        let hasInputs = waiter.context?.tracker?.dependencyNode.hasInputs == true
+        let keysMax = hasInputs ? min(countMax, InputRecorder.batchKeysMax) : countMax
         let isAdded = state.withLock { state in
             let hasJoined = state.joinOpenBatch(waiter, id: id, origin: origin, keysMax: keysMax)
             if hasJoined {

@@ -26,7 +26,7 @@ package final class DependencyGraph: Sendable {
         }
 
         package var hasDependents: Bool { isInput.load(ordering: .sequentiallyConsistent) }
-        var hasInputs: Bool { isDependent.load(ordering: .relaxed) }
+        package var hasInputs: Bool { isDependent.load(ordering: .relaxed) }
         /// Whether the cache is an indirect input of itself.
         var isOnCycle: Bool { dependsOnItself.load(ordering: .sequentiallyConsistent) }
 

@@ -43,6 +43,21 @@ import Testing
         #expect(error?.message.contains("`memory`") == true)
     }
 
+    @Test func peerWithoutRoomToHostACacheLogsAnError() async throws {
+        let log = RecordedLog()
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            configuration.memory = .megabytes(8)
+            configuration.logger = log.logger
+        }
+        try await withTestCluster(1, configure: configure) { cluster in
+            let types = CacheTypes.hosted(fingerprint: 1, isVersioned: false)
+            for number in 0...160 {
+                _ = cluster.peers[0].register("cache-\(number)", options: .reloadable(), types: types, loader: nil)
+            }
+            #expect(log.lines.contains { $0.hasPrefix("error Registration was refused") })
+        }
+    }
+
     @Test func cacheThatIsRegisteredInAFullStoreWorks() async throws {
         let peer = try CachePeer.alone { $0.memory = .megabytes(8) }
         let filler = register(0, on: peer)

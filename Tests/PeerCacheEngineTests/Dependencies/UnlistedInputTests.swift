@@ -77,6 +77,30 @@ import Testing
         try await cache.expect(1, "new")
     }
 
+    @Test func cacheOnlyValueOutlivesTheCacheThatItWasBuiltFrom() async throws {
+        let peer = try CachePeer.alone()
+        let input = products(peer)
+        let carts = peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+        _ = try await carts.getOrLoad(1) { try await input.get(1) }
+        try await carts.update(1) { $0?.append(" and more") }
+        await change(1, to: "new", on: peer)
+        try await carts.expect(1, "old and more")
+    }
+
+    @Test func batchesShrinkOnceTheirLoaderHasReadAnotherCache() async throws {
+        let peer = try CachePeer.alone()
+        let input = products(peer)
+        let sizes = Lock<[Int]>([])
+        let cache = peer.cache("pages", key: Int.self, value: String.self, codec: .utf8, batch: 500) { ids in
+            sizes.withLock { $0.append(ids.count) }
+            return try await input.getMany(ids).mapValues { Loaded($0) }
+        }
+        _ = try await cache.getMany(0..<100)
+        #expect(sizes.withLock { $0 } == [100])
+        _ = try await cache.getMany(100..<200)
+        #expect(sizes.withLock { $0.sorted() } == [40, 60, 100])
+    }
+
     @Test func readInADetachedTaskAddsNoDependency() async throws {
         let peer = try CachePeer.alone()
         let input = products(peer)
