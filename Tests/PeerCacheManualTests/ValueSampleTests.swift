@@ -4,6 +4,8 @@ import PeerCacheTestTraits
 import PeerCacheTesting
 import Testing
 
+@testable import PeerCacheTestSupport
+
 /// Runs the samples in `values.md`, and the deploy that adds a `ttl` in `loaders.md`.
 @Suite(.realTime) struct ValueSampleTests {
     private struct Product: Codable, Equatable, Sendable {
@@ -41,7 +43,7 @@ import Testing
         #expect(try await products.getIfPresent(7) == Product())
     }
 
-    @Test func newTTLReachesCachedValuesOnlyWithANewVersionOrInvalidateAll() async throws {
+    @Test func shorterTTLReachesCachedValuesWithOrWithoutANewVersion() async throws {
         let isNewRelease = Lock(false)
         let price = Lock(1)
         let register = { @Sendable (peer: CachePeer) in
@@ -66,10 +68,8 @@ import Testing
             price.withLock { $0 = 2 }
             cluster.clock.advance(by: .hours(1))
 
-            #expect(try await new.plain.get(7) == 1)
             #expect(try await new.versioned.get(7) == 2)
-            await new.plain.invalidateAll()
-            #expect(try await new.plain.get(7) == 2)
+            try await eventually("the cache is emptied") { try await new.plain.get(7) == 2 }
         }
     }
 }

@@ -2,7 +2,7 @@ internal import PeerCacheEngine
 
 /// Instances compare the stamps of their values, and the instance with the older value fetches the newer one.
 extension EverywhereValue {
-    private static let requestTimeout = RequestTimeout(.seconds(10))
+    static let requestTimeout = RequestTimeout(.seconds(10))
 
     /// Sends this instance's stamp to another instance, and adopts that instance's value if it is newer.
     func compare(with other: PeerID) async -> EverywhereMachine.Response {
@@ -81,6 +81,10 @@ extension EverywhereValue {
 
     /// Handles a stamp from another instance, and fetches that instance's value if it is newer. Runs on the connection's event loop.
     func handleComparison(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
+        if type == releaseFingerprint {
+            lendVisibleValue(reply)
+            return
+        }
         guard type == self.typeFingerprint, failure == nil else {
             reply.reject(.incompatible)
             return

@@ -36,6 +36,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that need the first value now. They have given up waiting for this peer to join its cluster.
         var urgentWaiters = 0
+        /// The earliest time to ask the other instances for a value of this release. It is the distant future while they are asked.
+        var borrowAt = MonotonicTime.distantPast
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
             let lastFailedNumber = failure?.number ?? 0
@@ -163,6 +165,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Advances the state machine and performs its effects. Called ten times per second and after every change.
     func step() {
+        borrowIfDue()
         let refreshIntervalMax: TimeSpan? = cluster.isInDoubt || cluster.health.isCutOff ? DoubtClearer.interval : nil
         let (effects, obsoleteTasks) = state.withLock { state in
             state.machine.refreshIntervalMax = refreshIntervalMax
@@ -304,7 +307,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Replaces the object that readers see. Call this with the lock held. After unlocking, pass the result to ``retire(_:)``.
-    private func publish(_ content: Content, _ state: inout State) -> UnsafeRawPointer {
+    func publish(_ content: Content, _ state: inout State) -> UnsafeRawPointer {
         if content.bytes != state.visible?.bytes {
             state.changeCount += 1
         }

@@ -1,4 +1,5 @@
 public import NIOCore
+internal import PeerCacheEngine
 
 /// A cache with string keys that stores values of any `Codable` type, for adapters to a framework's cache interface
 /// (`docs/reference/adapters.md`).
@@ -15,6 +16,7 @@ public import NIOCore
 /// The methods throw the errors of ``Cache``. A key of more than 1,024 bytes counts as missing, and storing it throws `.keyTooLong`.
 public struct CodableStore: Sendable {
     private let cache: ByteCache
+    private let releaseWatch: ReleaseWatch
 
     /// Creates a store and registers its cache with the peer.
     /// - Parameters:
@@ -24,13 +26,15 @@ public struct CodableStore: Sendable {
     ///     the application must be able to compute them again, and have no `ttl`. The options for loading and the near cache are refused.
     public init(_ peer: CachePeer, name: String = "values", options: CacheOptions? = nil) {
         cache = ByteCache(peer, name, options: options ?? .reloadableWithoutTTL)
+        releaseWatch = peer.releaseWatch
     }
 
     /// Returns the value of a key, or nil if it is missing or has expired.
     ///
     /// A value that cannot be decoded as `type` counts as missing, except that a cache-only store throws `.decodingFailed`.
     public func get<Value: Decodable>(_ key: String, as type: Value.Type = Value.self) async throws -> Value? {
-        try await entry(key)?.decodeLikeACache(as: type)
+        learnFields(of: type)
+        return try await entry(key)?.decodeLikeACache(as: type)
     }
 
     /// Returns the undecoded value of a key and its remaining time to live, or nil if the value is missing or has expired.
@@ -46,14 +50,14 @@ public struct CodableStore: Sendable {
     ///   - value: The value, or nil to remove the key.
     ///   - ttl: The time to live, or nil to use the `ttl` option. Zero or less removes the key.
     public func set(_ key: String, _ value: (some Encodable)?, ttl: Duration? = nil) async throws {
-        try await write(key, value.map { try StoredJSON.encode($0) }, ttl: ttl)
+        try await write(key, value.map { try encode($0) }, ttl: ttl)
     }
 
     /// Stores a value if the key has none. If several callers in the cluster try this concurrently, only one succeeds. Strict caches do not
     /// support this.
     /// - Returns: Whether the key had no value.
     public func setIfAbsent(_ key: String, _ value: some Encodable, ttl: Duration? = nil) async throws -> Bool {
-        try await cache.setIfAbsent(Array(key.utf8), StoredJSON.encode(value), ttl: ttl)
+        try await cache.setIfAbsent(Array(key.utf8), encode(value), ttl: ttl)
     }
 
     /// Removes a key if it is present.
@@ -66,6 +70,21 @@ public struct CodableStore: Sendable {
     /// Removes all values on all instances.
     public func removeAll() async throws {
         try await cache.removeAll()
+    }
+
+    private func encode<Value: Encodable>(_ value: Value) throws -> ByteBuffer {
+        learnFields(of: Value.self)
+        return try StoredJSON.encode(value)
+    }
+
+    /// A store has no single value type, so each type is compared with those of other releases when it is first used.
+    private func learnFields(of type: Any.Type) {
+        let untyped = cache.cache
+        untyped.fields.learn(type) {
+            TypeSchema.of(type).definitions
+        } didAdd: {
+            releaseWatch.review(untyped.name)
+        }
     }
 
     private func write(_ key: String, _ json: ByteBuffer?, ttl: Duration?) async throws {
@@ -85,12 +104,13 @@ extension CodableStore {
         as type: Value.Type = Value.self,
         on eventLoop: any EventLoop
     ) -> EventLoopFuture<Value?> {
-        eventLoop.makeFutureWithTask { try await entry(key) }.flatMapThrowing { try $0?.decodeLikeACache(as: type) }
+        learnFields(of: type)
+        return eventLoop.makeFutureWithTask { try await entry(key) }.flatMapThrowing { try $0?.decodeLikeACache(as: type) }
     }
 
     /// Writes a value like ``set(_:_:ttl:)``. The value is encoded before this method returns.
     public func set(_ key: String, _ value: (some Encodable)?, ttl: Duration? = nil, on eventLoop: any EventLoop) -> EventLoopFuture<Void> {
-        let json = Result { try value.map { try StoredJSON.encode($0) } }
+        let json = Result { try value.map { try encode($0) } }
         return eventLoop.makeFutureWithTask { try await write(key, json.get(), ttl: ttl) }
     }
 }

@@ -17,6 +17,11 @@ struct ReleaseDefinition: Equatable, Sendable {
         fields = Set(announced.fields)
     }
 
+    /// Returns the format, unless the definition has other types.
+    func format(ofTypes fingerprint: UInt32) -> ValueFormat? {
+        fingerprint == typeFingerprint ? format : nil
+    }
+
     /// Whether the other definition says nothing that this one does not.
     func includes(_ other: ReleaseDefinition) -> Bool {
         typeFingerprint == other.typeFingerprint && format == other.format && fields.isSuperset(of: other.fields)

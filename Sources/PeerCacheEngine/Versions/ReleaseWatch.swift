@@ -16,12 +16,16 @@ package final class ReleaseWatch: Plugin {
     }
 
     private static let sightingsPerCacheMax = 64
+    /// A store has no room for more caches than this.
+    private static let cachesMax = 4096
 
     private let cluster: Cluster
     private let caches: CacheRegistry
     private let removalRetrier: RemovalRetrier
     /// The sightings by the cache's name, oldest first. A definition that this process shares is left out.
     private let sightings = Lock<[String: [Sighting]]>([:])
+    /// Whether the peer was running at the last tick.
+    private let wasRunning = Atomic(false)
 
     package init(_ engine: Engine) {
         cluster = engine.cluster
@@ -40,19 +44,42 @@ package final class ReleaseWatch: Plugin {
         }
     }
 
+    /// Returns the hosted caches whose format leaves with this connection, each with the format of a process that remains.
+    package func formats(remainingAfter connection: PeerConnection) -> [(cache: UntypedCache, format: ValueFormat)] {
+        let id = ObjectIdentifier(connection)
+        let affected = sightings.withLock { sightings in
+            sightings.filter { entry in entry.value.contains { $0.connections.contains(id) } }
+        }
+        return affected.keys.sorted().compactMap { name in
+            guard let cache = caches[name], cache.descriptor.types.isHosted else { return nil }
+            let writers = affected[name, default: []].filter { $0.mayHaveValues && !$0.connections.isSubset(of: [id]) }
+            let formats = writers.compactMap { $0.definition.format(ofTypes: cache.descriptor.typeFingerprint) }
+            guard let format = formats.last, !formats.contains(where: { $0 == cache.descriptor.format }) else { return nil }
+            return (cache: cache, format: format)
+        }
+    }
+
     // MARK: Recording
 
     /// Records another process's announcement. The cache is emptied before this returns if that process must not read its values.
-    package func record(_ announced: WireCache, of cache: UntypedCache, from connection: PeerConnection) {
+    package func record(_ announced: WireCache, named name: String, from connection: PeerConnection) {
         // An observer is told about few caches, and its connections say nothing about who is running.
         guard !cluster.isObserver, !announced.isRelayed, announced.hostOptions.kind != .cacheOnly else { return }
         guard announced.hostOptions.format != nil || !announced.fields.isEmpty else { return }
         let sighting = Sighting(definition: ReleaseDefinition(announced), mayHaveValues: announced.mayHaveValues)
-        sightings.withLock { Self.add(sighting, from: ObjectIdentifier(connection), to: &$0[cache.name, default: []]) }
-        review(cache.name)
+        sightings.withLock { sightings in
+            guard sightings[name] != nil || sightings.count < Self.cachesMax else { return }
+            Self.add(sighting, from: ObjectIdentifier(connection), to: &sightings[name, default: []])
+        }
+        review(name)
     }
 
     private static func add(_ sighting: Sighting, from connection: ObjectIdentifier, to known: inout [Sighting]) {
+        // A process only adds to its definition, so the announcement replaces its earlier ones.
+        for index in known.indices {
+            known[index].connections.remove(connection)
+        }
+        known.removeAll { !$0.isPresent && ($0.closedAt == .zero || !$0.mayHaveValues) }
         if let index = known.firstIndex(where: { $0.definition == sighting.definition && $0.mayHaveValues == sighting.mayHaveValues }) {
             known[index].connections.insert(connection)
             return
@@ -76,8 +103,11 @@ package final class ReleaseWatch: Plugin {
             review(cache.name)
         case .tick:
             noteStoredValues()
-            // This process may have joined, or come across another type, since the departure.
-            reviewDepartures()
+            let isRunning = cluster.lifecycle.isRunning
+            let hasJustJoined = !wasRunning.exchange(isRunning, ordering: .relaxed) && isRunning
+            if hasJustJoined {
+                reviewDepartures()
+            }
         default:
             break
         }
@@ -119,11 +149,15 @@ package final class ReleaseWatch: Plugin {
         names.forEach(review)
     }
 
-    /// Forgets the sightings that no longer matter, and empties the cache if it may hold outdated values.
-    private func review(_ name: String) {
+    /// Forgets the sightings that no longer matter, and empties the cache if it may hold outdated values. Call it after this
+    /// process has come across another type.
+    package func review(_ name: String) {
         guard sightings.withLock({ $0[name] != nil }) else { return }
         guard let cache = caches[name], cache.descriptor.failure == nil else {
-            sightings.withLock { $0[name] = nil }
+            // A strict cache is not hosted, but may be registered later. A version that this peer does not know has been retired.
+            if CacheName.isVersion(name.utf8) {
+                sightings.withLock { $0[name] = nil }
+            }
             return
         }
         let own = cache.descriptor.types.isDeclared ? ReleaseDefinition(cache) : nil

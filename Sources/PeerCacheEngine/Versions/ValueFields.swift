@@ -5,6 +5,8 @@
 package final class ValueFields: Sendable {
     private struct State {
         var definitions: [TypeFields] = []
+        /// The types that a store's calls have named. Used only for lookups.
+        var knownTypes: Set<ObjectIdentifier> = []
         var mayHaveValues = false
         var isChanged = false
     }
@@ -13,12 +15,13 @@ package final class ValueFields: Sendable {
     /// A larger value is examined only if it is the first, because that may take milliseconds.
     private static let sampleBytesMax = 16 * 1024
 
+    private let isCompared: Bool
     private let remainingSamples: Atomic<Int>
     private let state: Lock<State>
 
     init(of cache: CacheDescriptor, isObserver: Bool) {
         // Cache-only values can neither take a version nor be dropped, so a difference would have no remedy.
-        let isCompared = cache.kind != .cacheOnly
+        isCompared = cache.kind != .cacheOnly
         remainingSamples = Atomic(isCompared ? Self.sampleCount : 0)
         let definitions = isCompared ? Array(cache.types.fields.prefix(WireCache.fieldsMax)) : []
         state = Lock(State(definitions: definitions, mayHaveValues: cache.hasLoader && !isObserver))
@@ -42,7 +45,19 @@ package final class ValueFields: Sendable {
         guard remainingSamples.load(ordering: .relaxed) > 0 else { return }
         let isFirst = remainingSamples.subtract(1, ordering: .relaxed).oldValue == Self.sampleCount
         guard isFirst || byteCount <= Self.sampleBytesMax else { return }
-        let found = examine()
+        add(examine())
+    }
+
+    /// Adds the definitions of a type that a store's call has named. Concurrent calls for a new type each run `didAdd` before they return.
+    package func learn(_ type: Any.Type, definitions: () -> [TypeFields], didAdd: () -> Void) {
+        let id = ObjectIdentifier(type)
+        guard isCompared, !state.withLock({ $0.knownTypes.contains(id) }) else { return }
+        add(definitions())
+        didAdd()
+        state.withLock { _ = $0.knownTypes.insert(id) }
+    }
+
+    private func add(_ found: [TypeFields]) {
         state.withLock { state in
             for fields in found where state.definitions.count < WireCache.fieldsMax && !state.definitions.contains(fields) {
                 state.definitions.append(fields)

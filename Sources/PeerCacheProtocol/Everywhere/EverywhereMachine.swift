@@ -250,6 +250,22 @@ package struct EverywhereMachine: Sendable {
         return true
     }
 
+    /// Whether this instance has only a foreign value. Another instance of its release may have one for its readers, from a local load.
+    package var needsValueOfOwnRelease: Bool { hasValue && visibleStamp == .zero }
+
+    /// Returns whether to show a value that the readers of another instance of this release see. It may be older than the latest value, so
+    /// it acknowledges nothing, and the local load continues.
+    package mutating func borrow(_ stamp: Stamp) -> Bool {
+        guard needsValueOfOwnRelease, stamp > .zero else { return false }
+        visibleStamp = stamp
+        return true
+    }
+
+    /// Whether a reload on this instance waits for the other one. Only then may that instance be given a value.
+    package func knows(_ other: PeerID) -> Bool {
+        others[other] != nil
+    }
+
     /// Clears all stamps. Call this when the clock moves backwards. Otherwise the old stamps would be higher than new stamps for a long
     /// time, and newly loaded values would be rejected. Readers keep their value until the next comparison.
     package mutating func reset() {

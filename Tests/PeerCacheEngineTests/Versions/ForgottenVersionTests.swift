@@ -210,6 +210,77 @@ import Testing
         #expect(try await releasesAfterRestart { Self.newAccounts(on: $0, after: change) } == [2])
     }
 
+    @Test func hostReturnsToTheFormatOfTheReleaseThatOutlastsACanary() async throws {
+        try await withTestCluster(3) { cluster in
+            let host = cluster.peers[0]
+            func fingerprint(on peer: CachePeer) -> UInt32? {
+                peer.engine.caches["accounts"]?.descriptor.recordFingerprint
+            }
+            for (index, register) in [(1, Self.accounts), (2, Self.accountsWithAddedField)] {
+                let peer = cluster.peers[index]
+                let reader = register(peer, index, .reloadable())
+                try await cluster.settle()
+                _ = try await reader(index)
+                try await pause()
+                #expect(fingerprint(on: host) == fingerprint(on: peer))
+            }
+            try await cluster.stop(cluster.peers[2])
+            try await pause()
+            #expect(fingerprint(on: host) == fingerprint(on: cluster.peers[1]))
+        }
+    }
+
+    @Test func strictCacheThatIsRegisteredAfterTheAnnouncementDropsTheOldValues() async throws {
+        @Sendable func register(on peer: CachePeer, ttl: Duration, release: Int) -> Cache<Int, Int> {
+            peer.cache("stock", key: Int.self, value: Int.self, options: .strict(ttl: ttl)) { _ in release }
+        }
+        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
+            let old = register(on: cluster.peers[0], ttl: .hours(2), release: 1)
+            try await pause()
+            let news = cluster.peers[1...].map { register(on: $0, ttl: .hours(1), release: 2) }
+            try await cluster.settle()
+            try await old.set(1, 1)
+            try await cluster.stop(cluster.peers[0])
+            try await pause()
+            try await news[0].expect(1, 2)
+        }
+    }
+
+    private func storeOldProfile(in store: CodableStore) async throws {
+        struct Profile: Codable {
+            var name = "Ada"
+        }
+        try await store.set("profile", Profile())
+    }
+
+    private func hasProfile(in store: CodableStore) async throws -> Bool {
+        struct Profile: Codable {
+            var name: String
+        }
+        return try await store.get("profile", as: Profile.self) != nil
+    }
+
+    private func hasProfileWithAddedField(in store: CodableStore) async throws -> Bool {
+        struct Profile: Codable {
+            var name: String
+            var isBanned: Bool?
+        }
+        return try await store.get("profile", as: Profile.self) != nil
+    }
+
+    @Test(arguments: [false, true]) func storeIsEmptiedBeforeItsFirstReadOfAChangedType(addsField: Bool) async throws {
+        try await withTestCluster(2) { cluster in
+            let stores = cluster.peers.map { CodableStore($0) }
+            try await cluster.settle()
+            try await storeOldProfile(in: stores[0])
+            try await pause()
+            try await cluster.stop(cluster.peers[0])
+            try await pause()
+            let isFound = addsField ? try await hasProfileWithAddedField(in: stores[1]) : try await hasProfile(in: stores[1])
+            #expect(isFound == !addsField)
+        }
+    }
+
     @Test func cacheOnlyValuesSurviveAShortenedTTL() async throws {
         try await withTestCluster(2) { cluster in
             let old = cluster.peers[0].cache("carts", key: Int.self, value: String.self, options: .cacheOnly(ttl: .hours(2)))

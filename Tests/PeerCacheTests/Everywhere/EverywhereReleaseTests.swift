@@ -88,6 +88,19 @@ import Testing
         }
     }
 
+    @Test func newcomerGetsItsOwnReleasesValueBesideAnotherReleaseWhileTheLoaderFails() async throws {
+        try await deployment.run(oldCount: 1) { cluster in
+            try await cluster.join()
+            deployment.state.withLock { $0.isDown = true }
+            try await cluster.join()
+            #expect(deployment.values(in: cluster) == ["old 1", "new 1", "new 1"])
+
+            deployment.state.withLock { $0 = Deployment.State(revision: 2) }
+            try await deployment.credential(on: cluster.peers[0]).reload()
+            #expect(deployment.values(in: cluster) == ["old 2", "new 2", "new 2"])
+        }
+    }
+
     @Test func adminPageShowsNamesAndAges() async throws {
         try await deployment.run(oldCount: 2) { cluster in
             _ = cluster.peers[1].everywhere("flags", initially: 0, refreshEvery: .seconds(600)) { throw VaultUnavailable() }
