@@ -127,6 +127,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         switch reason {
         case .evicted:
             countEviction(from: entry.cache)
+            if order.retention(of: entry.cache).isLostIfEvicted(entry), isReadable(entry, now: now) {
+                countLoss(in: entry.cache)
+            }
         case .expired, .due:
             counts.expiries += 1
         case .collected:

@@ -64,8 +64,6 @@ package enum ReadResult: Hashable, Sendable {
 package enum WriteKind: Hashable, Sendable {
     case explicit
     case fill
-    /// A written value from a transfer.
-    case transferred
     /// A loaded value from a transfer. It is admitted like an explicit write, because this store has not seen its reads.
     case transferredFill
 }

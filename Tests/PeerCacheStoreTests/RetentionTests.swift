@@ -62,7 +62,7 @@ import Testing
         subject.fill(0..<3_000, in: pages)
 
         let storedCount = subject.fill(0..<3_000, in: sessions)
-        #expect(subject.store.usage(of: sessions).bytes > Self.limit * 45 / 100)
+        #expect(subject.store.usage(of: sessions).bytes > (Self.limit - subject.store.fixedBytes) / 2)
         #expect(subject.write(3_000, to: sessions) == .full(.store))
         #expect(subject.fill(3_000..<6_000, in: pages) == 3_000)
         #expect(subject.fill(0..<3_000, in: uploads) == 3_000)
@@ -83,20 +83,53 @@ import Testing
         let subject = try Subject()
         let lists = try subject.cache("lists", .kept)
         let sessions = try subject.cache("sessions", .kept)
+        #expect(subject.fill(100..<350, in: sessions) == 250)
         subject.fill(0..<100, in: lists)
         #expect(subject.fill(0..<100, in: lists, bytes: 50_000) < 100)
         #expect(subject.count(lists) == 100)
         #expect(subject.fill(0..<100, in: sessions, bytes: 200) == 100)
     }
 
+    @Test func floodOfEmptyValuesLeavesRoomForAnotherCache() throws {
+        let subject = try Subject()
+        let seen = try subject.cache("seen", .kept)
+        let sessions = try subject.cache("sessions", .kept)
+        subject.fill(0..<250, in: sessions)
+        #expect(subject.fill(0..<40_000, in: seen, bytes: 0) < 40_000)
+        #expect(subject.fill(250..<300, in: sessions) == 50)
+    }
+
+    @Test func handoffThatOverfillsTheStoreBlocksNoSmallerCache() throws {
+        let subject = try Subject()
+        let drafts = try subject.cache("drafts", .kept)
+        let sessions = try subject.cache("sessions", .kept)
+        let limits = try subject.cache("limits", .selfEvicting)
+        try subject.store.setQuota(limits, ByteStore.quotaMin)
+        subject.fill(0..<100, in: sessions)
+        subject.fill(0..<100, in: limits, bytes: 16)
+        #expect(subject.fill(0..<3_000, in: drafts, kind: .explicit) < 3_000)
+
+        #expect(subject.write(3_000, to: drafts) == .full(.store))
+        #expect(subject.fill(100..<120, in: sessions) == 20)
+        subject.fill(100..<200, in: limits, bytes: 16)
+        #expect(subject.count(limits) == 200)
+    }
+
+    @Test func evictionOfAValueWithoutAnotherSourceIsCounted() throws {
+        let subject = try Subject()
+        let flags = try subject.cache("flags", .evictableWithLoss)
+        subject.fill(0..<100, in: flags, kind: .fill)
+        subject.fill(100..<3_100, in: flags)
+        #expect(subject.count(flags) < 3_000)
+        #expect(subject.store.takeLossCount(of: flags) == 3_000 - subject.count(flags))
+    }
+
     @Test func valuesFromOtherPeersAreCountedIfTheyDoNotFit() throws {
         let subject = try Subject()
         let sessions = try subject.cache("sessions", .kept)
-        let replicatedCount = subject.fill(0..<3_000, in: sessions, kind: .explicit)
-        let transferredCount = subject.fill(3_000..<4_000, in: sessions, kind: .transferred)
-        #expect(transferredCount > 0)
+        let replicatedCount = subject.fill(0..<4_000, in: sessions, kind: .explicit)
         #expect(subject.fill(4_000..<4_100, in: sessions, kind: .fill) == 0)
-        #expect(subject.count(sessions) == replicatedCount + transferredCount)
+        #expect(subject.count(sessions) == replicatedCount)
         #expect(subject.store.takeLossCount(of: sessions) == 4_000 - subject.count(sessions))
         #expect(subject.store.takeLossCount(of: sessions) == 0)
     }

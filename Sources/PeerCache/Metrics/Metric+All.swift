@@ -210,7 +210,7 @@ extension Metric {
         peer("journal_overflows_total", "Acknowledged writes that did not fit in the journal", .journalOverflows),
         peer("journal_replays_total", "Acknowledged writes replayed to a dead owner's successor", .journalReplays),
         peer("pulled_bytes_total", "Bytes fetched from other peers during takeovers", .bytesPulled),
-        peer("lost_values_total", "Cache-only values that a handoff or a replica could not keep", .valuesLost),
+        peer("lost_values_total", "Cache-only and strict values that a handoff or a replica could not keep", .valuesLost),
         peer("warm_hits_total", "Reads served by the previous owner during a takeover", .warmHits),
         peer("buckets_repaired_total", "Buckets repaired against another replica", .bucketsRepaired),
         peer("entries_shipped_total", "Entries sent for bucket repairs", .entriesShipped),

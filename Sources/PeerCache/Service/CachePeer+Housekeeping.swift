@@ -70,7 +70,7 @@ extension CachePeer {
         }
     }
 
-    /// Counts the cache-only values from other peers that found no room, and logs an error at most once per minute for each cache.
+    /// Counts the values without another source that found no room, and logs an error at most once per minute for each cache.
     private func reportLostValues() {
         for cache in engine.caches.all {
             let count = engine.store.takeLossCount(of: cache.index)
@@ -78,7 +78,7 @@ extension CachePeer {
             cluster.counters.add(.valuesLost, UInt64(count))
             guard lostValuesLog.admits(cache.baseName) else { continue }
             logger.error(
-                "No room for cache-only values from another peer, so they may be lost; raise `memory` on all instances, or run more",
+                "No room for values that have no other source, so they may be lost; raise `memory`, or the cache's `memoryMax`",
                 metadata: [LogKey.cache.rawValue: "\(cache.baseName)"]
             )
         }

@@ -73,8 +73,8 @@ struct UserLogins: Sendable {
         do {
             try await appendToRevocations(ticket)
         } catch let error as PeerCacheError where error.code == .storeFull {
-            // A cache that refuses new values still takes an empty one, and lets it grow.
-            _ = try await cache.setIfAbsent(Self.revocationsKey(for: ticket.userHash), ByteBuffer(), ttl: Self.revocationsTTL)
+            // A cache that refuses new values still takes a short-lived empty one, and lets it grow.
+            _ = try await cache.setIfAbsent(Self.revocationsKey(for: ticket.userHash), ByteBuffer(), ttl: SessionStore.requestDurationMax)
             try await appendToRevocations(ticket)
         }
     }

@@ -49,7 +49,7 @@ extension Replicator {
             }
             // A newer value may have been written, and the response does not tell.
             let isLoaded = deferred.isLoaded && found.stamp == deferred.stamp
-            cache.entries.applyReplicated(found, as: key, ttl: ttl, kind: isLoaded ? .transferredFill : .transferred)
+            cache.entries.applyReplicated(found, as: key, ttl: ttl, kind: isLoaded ? .transferredFill : .explicit)
             return found.bytes.readableBytes
         }
 

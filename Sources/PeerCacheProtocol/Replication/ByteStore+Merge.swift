@@ -33,7 +33,7 @@ extension ByteStore {
                     tags: tags,
                     stamp: entry.stamp,
                     ttl: entry.ttl?.duration,
-                    kind: entry.isLoaded ? .transferredFill : .transferred,
+                    kind: entry.isLoaded ? .transferredFill : .explicit,
                     now: now
                 )
             }

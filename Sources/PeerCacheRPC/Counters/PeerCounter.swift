@@ -34,6 +34,6 @@ package enum PeerCounter: Int, CaseIterable, Sendable {
     case bytesPulled
     /// Read repairs sent to voters of strict caches.
     case writeBacks
-    /// Cache-only values that this peer had no room for, or that a leaving peer has failed to hand off.
+    /// Values without another source that this peer had no room for, or that a leaving peer has failed to hand off.
     case valuesLost
 }

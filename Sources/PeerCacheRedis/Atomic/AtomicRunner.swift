@@ -212,8 +212,8 @@ struct AtomicRunner {
         return nil
     }
 
-    /// Writes all keys, even if one of the writes fails, and returns the first error. The exception is a value that a full cache-only
-    /// database refuses. No key is removed then, because `RENAME` would otherwise lose the value.
+    /// Writes all keys, even if one of the writes fails, and returns the first error. The exception is a value in a cache-only
+    /// database, which may be full. No key is removed before those are stored, because `RENAME` would otherwise lose the value.
     ///
     /// To avoid a deadlock, two kinds of keys are written last: keys in strict caches, and keys whose lock was lost. Their writes may wait
     /// for a placement change. The placement change in turn waits until all other keys are written and unlocked. If the waiting writes
@@ -230,18 +230,20 @@ struct AtomicRunner {
             }
         }
 
+        func writeAll(_ ordered: [DatabaseKey]) async -> (any Error)? {
+            let lockedError = await forEach(ordered, writeIfLocked)
+            let lostKeys = lost.withLock { exchange(&$0, with: []) }
+            let fallbackError = await forEach(lostKeys) { key in
+                try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
+            }
+            return lockedError ?? fallbackError
+        }
+
         let refusable = keys.filter { server.store($0.database).isCacheOnly && space.change(of: $0) != .remove }
-        let refusableError = await forEach(Array(refusable), writeIfLocked)
-        if (refusableError as? PeerCacheError)?.code == .storeFull {
-            return refusableError
+        if let error = await writeAll(Array(refusable)) {
+            return error
         }
-        let ordered = Array(keys.subtracting(strict).subtracting(refusable)) + Array(strict)
-        let lockedError = await forEach(ordered, writeIfLocked)
-        let lostKeys = lost.withLock { $0 }
-        let fallbackError = await forEach(lostKeys) { key in
-            try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
-        }
-        return refusableError ?? lockedError ?? fallbackError
+        return await writeAll(Array(keys.subtracting(strict).subtracting(refusable)) + Array(strict))
     }
 
     /// Calls `write` for each key in order, with limited concurrency, and returns the first error.

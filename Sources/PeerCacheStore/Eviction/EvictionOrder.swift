@@ -300,7 +300,7 @@ struct EvictionOrder: ~Copyable {
             nonReloadable
         case .kept, .keptUnlessLoaded:
             kept
-        case .evictable, .selfEvicting:
+        case .evictable, .evictableWithLoss, .selfEvicting:
             nil
         }
     }

@@ -17,6 +17,8 @@ struct ByteBudget: ~Copyable {
     let tombstoneBytes = Atomic<Int>(0)
     /// The memory of the values that other caches cannot evict (see ``Retention``).
     let reservedBytes = Atomic<Int>(0)
+    /// Whether the reserved values have exceeded ``Admission/normalBytesMax(storeBytes:)``, and not yet fallen to half of that.
+    let wasOverfilled = Atomic(false)
     /// The part of the total that eviction cannot free.
     let permanentBytes = Atomic<Int>(0)
 
@@ -28,6 +30,13 @@ struct ByteBudget: ~Copyable {
     /// The part of the limit that entries can use.
     var variableLimit: Int { limit - permanentBytes.load(ordering: .relaxed) }
     var usedBytes: Int { countedBytes.load(ordering: .relaxed) }
+
+    func endOverfill() {
+        // Storing even an unchanged flag would take the cache line away from the other cores.
+        if wasOverfilled.load(ordering: .relaxed) {
+            wasOverfilled.store(false, ordering: .relaxed)
+        }
+    }
 
     func setLimit(_ bytes: Int) {
         limitBytes.store(bytes, ordering: .relaxed)

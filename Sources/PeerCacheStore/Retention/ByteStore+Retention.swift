@@ -33,8 +33,8 @@ extension ByteStore {
         }
     }
 
-    /// Returns how many of a cache's kept values have found no room since the last call. A write that ``WriteResult/full(_:)`` has refused
-    /// does not count, because its caller knows.
+    /// Returns how many of a cache's values without another source have found no room since the last call. A write that
+    /// ``WriteResult/full(_:)`` has refused does not count, because its caller knows.
     package func takeLossCount(of cache: CacheIndex) -> Int {
         shared.caches.pointee.state(cache.value)?.pointee.unreportedLosses.exchange(0, ordering: .relaxed) ?? 0
     }

@@ -7,6 +7,8 @@ internal import Synchronization
 extension Shard {
     /// An entry's share of the index and of the eviction policy's tables. It would otherwise let tiny values fill the whole store.
     static let tableBytesPerEntry = 20
+    /// An empty value counts as a marker if it lives no longer than this.
+    private static let markerTTLMax = Duration.seconds(600)
 
     /// Changes a cache's retention, and moves its values to the eviction lists that now apply.
     mutating func setRetention(_ retention: Retention, of cache: UInt16) {
@@ -76,31 +78,39 @@ extension Shard {
     }
 
     private func admission(of request: WriteRequest, isNewKey: Bool, isAtOwner: Bool) -> Admission {
-        if request.kind == .transferred || request.kind == .transferredFill {
-            return .transfer
-        }
         // No caller relies on a loaded value being stored.
-        guard isAtOwner || request.kind == .fill else {
-            return isNewKey ? .followUp : .transfer
+        guard isAtOwner || request.kind == .fill else { return .essential }
+        // A logout stores a marker, which must not fail just because logins do.
+        if case .value(let value, let ttl?, .explicit) = request.content, value.isEmpty, ttl <= Self.markerTTLMax {
+            return .essential
         }
-        // A logout stores an empty marker, which must not fail just because logins do.
-        return isNewKey && !request.value.isEmpty ? .newKey : .followUp
+        return isNewKey ? .newKey : .growth
     }
 
     private func excess(of cache: UInt16, growingBy growth: Int, _ admission: Admission) -> Int {
         let storeBytes = shared.budget.pointee.variableLimit
         let totalBytes = shared.budget.pointee.reservedBytes.load(ordering: .relaxed)
         // The cache's own size is a sum over all shards. It cannot matter while the total is small.
-        if totalBytes + growth <= admission.bytesMax(storeBytes: storeBytes, otherBytes: totalBytes) {
+        if totalBytes + growth <= Admission.normalBytesMax(storeBytes: storeBytes) / 2 {
+            shared.budget.pointee.endOverfill()
             return 0
         }
+        if totalBytes > Admission.normalBytesMax(storeBytes: storeBytes) {
+            shared.budget.pointee.wasOverfilled.store(true, ordering: .relaxed)
+        }
+        let wasOverfilled = shared.budget.pointee.wasOverfilled.load(ordering: .relaxed)
         let ownBytes = shared.caches.pointee.reservedBytes(cache)
-        return ownBytes + growth - admission.bytesMax(storeBytes: storeBytes, otherBytes: totalBytes - ownBytes)
+        let bytesMax = admission.bytesMax(storeBytes: storeBytes, otherBytes: totalBytes - ownBytes, wasOverfilled: wasOverfilled)
+        return ownBytes + growth - bytesMax
     }
 
     /// Counts a kept value from another peer that this store has no room for.
     mutating func recordLoss(in cache: UInt16) {
         countEviction(from: cache)
+        countLoss(in: cache)
+    }
+
+    func countLoss(in cache: UInt16) {
         shared.caches.pointee.state(cache)?.pointee.unreportedLosses.wrappingAdd(1, ordering: .relaxed)
     }
 }

@@ -75,6 +75,9 @@ import Testing
             let host = cluster.peers[1]
             _ = cluster.peers[2].cache("carts", key: Int.self, value: String.self, options: .reloadable())
             try await eventually("the old cache is hosted") { host.engine.caches["carts"]?.descriptor.kind == .reloadable }
+            // A running request can keep the old cache in use.
+            let replaced = host.engine.caches["carts"]
+            defer { withExtendedLifetime(replaced) {} }
             try await cluster.kill(cluster.peers[2])
             let carts = cluster.peers[0].cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
             let rows = cluster.peers[0].cache("rows", key: Int.self, value: String.self, options: .reloadable().with(nearFor: .zero))
