@@ -205,6 +205,10 @@ package final class Engine: Sendable {
         for queue in caches.queuesInUse {
             queue.tick()
         }
+        // A replaced cache that is still in use must not override its successor, whose kind may differ.
+        for cache in caches.all {
+            cache.descriptor.applyRetention(in: store)
+        }
         for cache in caches.inUse {
             cache.hitChecker.compareSamples()
             cache.auditor?.tick()

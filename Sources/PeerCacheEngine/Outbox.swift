@@ -102,6 +102,8 @@ package struct Outbox: Sendable {
     }
 
     package var count: Int { changes.count + clears.count }
+    /// The number of items whose loss would leave invalidated values in the destination. This is O(changes).
+    package var invalidationCount: Int { clears.count + changes.values.count { $0.value.invalidatedAt != nil } }
     package var isEmpty: Bool { changes.isEmpty && clears.isEmpty }
 
     /// The length of the send queue, including the keys that were sent but not freed yet. Tests check that it stays bounded.

@@ -63,8 +63,9 @@ extension ByteStore {
         if trimmedPages > 0 {
             return
         }
-        let freedPages = freePages(1, from: shared.ages.pointee.next(), except: nil).pages
-        guard freedPages > 0 else {
+        // Small values are scattered over many pages, so a round can drop some without freeing a page.
+        let progress = freePages(1, from: shared.ages.pointee.next(), except: nil)
+        guard progress.pages > 0 || progress.dropped > 0 else {
             throw .noRoom(bytes: bytes, limit: shared.budget.pointee.limit)
         }
     }

@@ -453,11 +453,19 @@ package final class Tier: Plugin {
         logger.log(level: aborted.isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 
-    /// Waits for all changes to be written to the store. Returns early if the store is unreachable.
+    /// The number of queued invalidations that no other peer could send, because no member remains to take over their keys.
+    package var strandedInvalidationCount: Int {
+        guard cluster.routing.placement.isEmpty else { return 0 }
+        return state.withLock { $0.outbox.invalidationCount }
+    }
+
+    /// Waits for all changes to be written to the store. If the store is unreachable, it waits only for stranded invalidations.
     package func drain(until deadline: MonotonicTime) async {
-        while state.withLock({ ($0.link.isUp || $0.link.isSwitching) && !$0.outbox.isEmpty }), ClusterClock.monotonicNow < deadline {
+        while ClusterClock.monotonicNow < deadline {
+            let isSending = state.withLock { ($0.link.isUp || $0.link.isSwitching) && !$0.outbox.isEmpty }
+            guard isSending || strandedInvalidationCount > 0 else { return }
             do {
-                try await ClusterClock.sleep(for: Self.outboxPollInterval)
+                try await ClusterClock.sleep(for: isSending ? Self.outboxPollInterval : ClusterClock.tickInterval.duration)
             } catch {
                 return
             }

@@ -97,12 +97,29 @@ struct CacheHosting: Plugin {
             }
         case .connectionClosed(let connection):
             caches.announcements.closed(connection)
+            for (cache, format) in releaseWatch.formats(remainingAfter: connection) {
+                adopt(format, in: cache)
+            }
         case .tick:
             for cache in caches.all where cache.fields.takeChange() {
                 Self.announce(cache)
+                releaseWatch.review(cache.name)
             }
         default:
             break
+        }
+    }
+
+    /// After a rollback, a host would otherwise write the remaining release's values to the tier under the canary's format.
+    private func adopt(_ format: ValueFormat, in hosted: UntypedCache) {
+        let types = hosted.descriptor.types
+        guard var hostOptions = types.hostOptions, let options = hosted.descriptor.options as? CacheOptions else { return }
+        hostOptions.format = format
+        let updated = CacheTypes.hosted(fingerprint: types.fingerprint, isVersioned: types.isVersioned, options: hostOptions)
+        caches.announcements.hostingLock.withLock { _ in
+            // A concurrent announcement is more recent.
+            guard caches[hosted.name] === hosted else { return }
+            _ = register(hosted.name, options, updated)
         }
     }
 
@@ -150,8 +167,8 @@ struct CacheHosting: Plugin {
             return true
         }
         linkToReplacedCache(cache)
+        releaseWatch.record(cache, named: name, from: connection)
         guard let known = registeredCache(for: cache) else { return }
-        releaseWatch.record(cache, of: known, from: connection)
         if isNewlyHosted, !isObserver {
             Self.announceLinkedCaches(of: known)
         }

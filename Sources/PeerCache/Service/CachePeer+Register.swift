@@ -60,7 +60,7 @@ extension CachePeer {
             }
             return engine.makeCache(definition)
         }
-        if let failure = cache.descriptor.failure, types.isDeclared {
+        if let failure = cache.descriptor.failure, types.isDeclared || types.isHosted {
             logRefusal(of: cache.baseName, failure)
         }
         guard isNew else { return cache }

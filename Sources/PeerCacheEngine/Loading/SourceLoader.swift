@@ -4,7 +4,6 @@
 package final class SourceLoader: Sendable {
     private let cluster: Cluster
     private let cache: CacheDescriptor
-    private let store: ByteStore
     private let dependencyNode: DependencyGraph.Node
     private let loads: SingleFlight
     private let entries: CacheEntries
@@ -20,7 +19,6 @@ package final class SourceLoader: Sendable {
     init(services: PeerServices, local: LocalLayer, loads: SingleFlight) {
         cluster = local.cluster
         cache = local.descriptor
-        store = services.store
         dependencyNode = local.dependencyNode
         self.loads = loads
         entries = local.entries
@@ -262,6 +260,5 @@ package final class SourceLoader: Sendable {
 
     func tick() {
         recentFailures.removeExpired()
-        cache.applyRetention(in: store)
     }
 }
