@@ -5,6 +5,7 @@ internal import PeerCacheTier
 extension CachePeer {
     /// The least time for each step that follows the handoff, even if that has used up `handOverTimeout`.
     private static let drainTimeMin = TimeSpan.seconds(1)
+    private static let replicationWaitMax = TimeSpan.seconds(1)
 
     /// The number of invalidated keys, tags and caches whose old values may still be cached.
     var undeliveredInvalidationCount: Int {
@@ -39,12 +40,19 @@ extension CachePeer {
             try? await cluster.lifecycle.waitUntilStarted()
         }
         await engine.removalRetrier.retry(until: deadline) {
-            guard cluster.isObserver else {
-                return hasUndeliveredInvalidations && !canBeginHandoff
-            }
-            // If an owner crashes before it has replicated an invalidation, only the journal can repeat it.
-            return engine.writes.journal.count > 0 || hasUndeliveredInvalidations
+            hasUndeliveredInvalidations && (cluster.isObserver || !canBeginHandoff)
         }
+        if cluster.isObserver {
+            await waitForReplication(until: deadline)
+        }
+    }
+
+    /// If an owner crashes before it has replicated an invalidation, only the journal can repeat it. The wait is short, because an owner
+    /// of 0.7.0 reports no progress if it had nothing to send to a replica.
+    private func waitForReplication(until deadline: MonotonicTime) async {
+        guard cluster.routing.placement.members.count > 1 else { return }
+        let waitEnd = min(deadline, ClusterClock.monotonicNow + Self.replicationWaitMax)
+        await engine.removalRetrier.retry(until: waitEnd) { engine.writes.journal.count > 0 }
     }
 
     private var canBeginHandoff: Bool {

@@ -234,6 +234,21 @@ import Testing
         #expect(warnings == [])
     }
 
+    @Test func commandWithASingleServerDoesNotWaitForAReplica() async throws {
+        try await withServer { server in
+            let served = users(server, database: "new")
+            try await served.set(1, "old")
+            let command = try makeProcess(.command)
+            let observed = users(command, database: "unused")
+            try await command.start()
+            await observed.invalidate(1)
+            let start = ClusterClock.monotonicNow
+            await command.stop()
+            #expect(ClusterClock.monotonicNow - start < .seconds(1))
+            try await served.expect(1, "new")
+        }
+    }
+
     @Test func commandInDevelopmentHasNothingToInvalidateWithoutAServer() async throws {
         let command = try makeProcess(.command)
         let users = users(command, database: "unused")
