@@ -24,7 +24,7 @@ extension ForeignReason {
         case .region:
             "it belongs to a region in `otherRegions`, which is a separate cluster; `discovery` must list only this region's peers"
         case .settings:
-            "the slots, the placement rule or `hashKey` differ; compare `hashKey` and the PeerCache versions on both peers"
+            "the slots, the placement rule or `hashKey` differ; compare `hashKey` (PEERCACHE_HASH_KEY) and the PeerCache versions"
         }
     }
 }

@@ -90,9 +90,15 @@ import Testing
         }
     }
 
+    /// An earlier split makes the survivor slow to declare the winner dead.
     @Test func survivorResumesWithinAMinuteIfDiscoveryDropsTheWinnerAtOnce() async throws {
         try await SplitPlatform.run { platform in
             let peers = try await platform.startCluster(of: 2)
+            try platform.cutOff([peers[0]])
+            try await platform.wait(for: .seconds(10))
+            try platform.heal()
+            try await platform.wait(atMost: .seconds(20)) { platform.isOneReadyCluster }
+            try await platform.wait(for: .seconds(1))
             try platform.cutOff([peers[0]])
             try platform.unlist(peers[0])
             try await platform.wait(for: .seconds(10))
@@ -301,7 +307,9 @@ import Testing
             try await platform.wait(for: .seconds(50))
             #expect(platform.serving.count == 2)
             try platform.cutOff([peers[2]])
-            try await platform.wait(for: .seconds(12))
+            try await platform.wait(atMost: .seconds(20)) {
+                peers[0].cluster.routing.view?.member(peers[2].cluster.me)?.status == .dead
+            }
             try platform.cutOff([peers[1]])
             try await platform.wait(for: .seconds(5))
             try platform.move(peers[1], beside: peers[2])
