@@ -3,6 +3,8 @@ package final class ReplicationTracker: Sendable {
     private let progress = Lock(ReplicationProgress())
     private let unfinished = UnfinishedWrites()
     private let isChecking = Atomic(false)
+    /// Whether a write has ended since the last round began. Its caller waits for a round even if no replica has anything to confirm.
+    private let hasEndedWrites = Atomic(false)
     private let cluster: Cluster
     private let replicator: Replicator
 
@@ -41,6 +43,10 @@ package final class ReplicationTracker: Sendable {
     /// Records that the write has been sent. Any message sent from now on reaches the replicas after the write.
     package func endWrite(_ buffer: Int) {
         unfinished.end(in: buffer)
+        // Load first, so that concurrent writers do not contend for the cache line.
+        if !hasEndedWrites.load(ordering: .relaxed) {
+            hasEndedWrites.store(true, ordering: .relaxed)
+        }
     }
 
     /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
@@ -71,7 +77,9 @@ package final class ReplicationTracker: Sendable {
         guard !wasChecking else { return }
         let sentInRound = progress.withLock { progress in
             // The clock is read before the buffers are switched, so every write in the new buffer gets a higher stamp.
-            progress.beginRound(clock: cluster.clock.nextReading(above: .zero)) { unfinished.contains(in: $0) }
+            progress.beginRound(clock: cluster.clock.nextReading(above: .zero)) { buffer in
+                hasEndedWrites.exchange(false, ordering: .acquiringAndReleasing) || unfinished.contains(in: buffer)
+            }
             unfinished.directNewWrites(to: progress.bufferIndex)
             return progress.sentInRound { unfinished.contains(in: $0) }
         }

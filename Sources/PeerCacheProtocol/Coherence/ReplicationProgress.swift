@@ -41,10 +41,10 @@ package struct ReplicationProgress: Sendable {
 
     /// Begins a round, unless one is running or there is nothing to confirm.
     /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
-    /// - Parameter hasUnfinishedWrites: Returns whether a write in the given buffer has not been sent yet.
-    package mutating func beginRound(clock: ClockReading, hasUnfinishedWrites: (Int) -> Bool) {
+    /// - Parameter hasWrites: Returns whether the given buffer has writes, apart from those that were recorded as sent.
+    package mutating func beginRound(clock: ClockReading, hasWrites: (Int) -> Bool) {
         guard roundStart == nil else { return }
-        let hasNewWrites = hasUnfinishedWrites(bufferIndex) || !sent[bufferIndex].isEmpty
+        let hasNewWrites = hasWrites(bufferIndex) || !sent[bufferIndex].isEmpty
         guard hasNewWrites || didLastRoundFail else { return }
 
         roundStart = clock

@@ -47,6 +47,17 @@ import PeerCacheTestTraits
         }
     }
 
+    /// A write that stayed in the journal would be replayed after a much later fault, and could then remove its key.
+    @Test(.simulated) func writeThatEveryReplicaHasConfirmedLeavesTheJournal() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .cacheOnly()) }
+            for key in 0..<8 {
+                try await caches[0].set(key, "v")
+            }
+            try await eventually("the journal is empty") { peers[0].engine.writes.journal.count == 0 }
+        }
+    }
+
     /// A write may be dropped on its way to a replica. A replica that answers a poll may therefore still lack an earlier write. For this
     /// reason, the journal must track a batch write even if the caller is the owner itself.
     @Test func localBatchIsTrackedByTheJournal() async throws {
