@@ -66,7 +66,7 @@ extension CachePeer {
         case .noSuccessor where transport.expectsSuccessor:
             "no new peer responded within `handOverTimeout`; keep the last instance running until the new one is ready"
         case .noSuccessor:
-            "no other peer was running; start the new instance before stopping the last one"
+            "no other peer was reachable; start the new instance before stopping the last one"
         case .timedOut:
             causeOfTimeout
         }

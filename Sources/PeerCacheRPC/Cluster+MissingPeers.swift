@@ -18,7 +18,19 @@ extension Cluster {
 
     /// A clause that says why this peer's group does not serve (`one-group.md`).
     package var outage: String {
-        let addresses = health.missingAddresses.withLock { $0 }.map(\.description)
+        let outage = health.outage.withLock { $0 }
+        let cause = Self.describe(missing: outage.missingAddresses.map(\.description))
+        return switch outage.prospect {
+        case .waitsForInstances:
+            cause
+        case .waitsForDiscovery:
+            "\(cause), and its lookups in `discovery` fail or are empty"
+        case .resumesSoon:
+            "\(cause), but it resumes within a minute if nothing changes"
+        }
+    }
+
+    private static func describe(missing addresses: [String]) -> String {
         guard !addresses.isEmpty else { return "this peer cannot reach a group that serves" }
         var list = addresses.prefix(Self.namedAddressesMax).joined(separator: ", ")
         if addresses.count > Self.namedAddressesMax {

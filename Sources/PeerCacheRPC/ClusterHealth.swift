@@ -8,8 +8,8 @@ internal import Synchronization
 package final class ClusterHealth: Sendable {
     package let process = ProcessMonitor()
     package let cutOffMembers = Lock(CutOffMembers())
-    /// The addresses that this peer waits for while its group does not serve.
-    package let missingAddresses = Lock<[PeerAddress]>([])
+    /// What this peer waits for while its group does not serve.
+    package let outage = Lock(Outage())
     private let directory: ConnectionDirectory
     private let table: RoutingTable
     private let isObserver: Bool

@@ -36,7 +36,7 @@ extension CachePeer {
         guard !isObserver else { return observations }
 
         if engine.replicator.lease.hasLapsed {
-            let missing = health.missingAddresses.withLock { $0 }
+            let missing = health.outage.withLock { $0.missingAddresses }
             observations[.lease] = .lapsedLease(cluster.outage, missing: missing, hasJoined: cluster.lifecycle.hasJoined)
         }
         if let tier, !tier.isUp {

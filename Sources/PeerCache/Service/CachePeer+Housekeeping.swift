@@ -119,8 +119,9 @@ extension CachePeer {
             )
             return
         }
+        let consequence = engine.replicator.lease.hasLapsed ? "not serving" : "running as a single node"
         logger.warning(
-            "No other peers found; running as a single node. If unexpected, compare `discovery`, `cluster` and `security` on all peers",
+            "No other peers found; \(consequence). If unexpected, compare `discovery`, `cluster` and `security` on all peers",
             metadata: [LogKey.address.rawValue: "\(sources)"]
         )
     }

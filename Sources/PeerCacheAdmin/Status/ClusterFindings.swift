@@ -79,11 +79,11 @@ extension ClusterStatus {
         let pronoun: String
         if dead.count == 1 {
             let cause = Finding.capitalized(dead[0].causeText)
-            detail = "\(cause), \(dead[0].timeSinceDepartureText) ago. Other peers now serve its keys."
+            detail = "\(cause), \(dead[0].timeSinceDepartureText) ago. Its keys move to other peers."
             pronoun = "it"
         } else {
             let causes = dead.map { "\($0.title) (\($0.causeText), \($0.timeSinceDepartureText) ago)" }
-            detail = "\(Finding.list(causes)). Other peers now serve their keys."
+            detail = "\(Finding.list(causes)). Their keys move to other peers."
             pronoun = "them"
         }
 

@@ -265,8 +265,8 @@ package final class LeaseKeeper: Sendable {
         state.withLock { state in
             let isCutOff = hasJoined ? state.lease.isCutOff : state.isAwaitingAdmission
             state.cutOffTime = isCutOff ? state.cutOffTime + ClusterClock.tickInterval : .zero
-            let missing = isCutOff ? state.lease.missingAddresses : []
-            cluster.health.missingAddresses.withLock { $0 = missing }
+            let outage = isCutOff ? state.lease.outage : Outage()
+            cluster.health.outage.withLock { $0 = outage }
         }
         let disconnected = voters.filter { cluster.directory.connection(to: $0) == nil }
         update { lease, now in

@@ -63,6 +63,14 @@ package struct Arbiter: Sendable {
     /// Whether discovery lists an address at which a group may be serving that this peer has never met.
     var findsSilentAddress: Bool { silentCount(including: []) > 0 }
 
+    var prospect: Outage.Prospect {
+        guard let census else { return .waitsForInstances }
+        if census.listedAt == nil || census.entries.isEmpty {
+            return .waitsForDiscovery
+        }
+        return claim == nil ? .waitsForInstances : .resumesSoon
+    }
+
     func mayResume(now: MonotonicTime) -> Bool {
         if let admission, admission.upperBound >= max(admission.lowerBound, lastLossAt) + Self.admissionDelay {
             return true

@@ -178,11 +178,14 @@ package struct OwnershipLease: Sendable {
     /// Whether the arbiter needs a census now and then, because discovery may list a member that was lost long ago.
     package var remembersLostMember: Bool { votes.view?.members.contains { $0.cause == .silent } == true }
 
-    /// The addresses of the instances that this peer misses, in order.
-    package var missingAddresses: [PeerAddress] {
+    /// This is meaningful only while ``isCutOff`` holds.
+    package var outage: Outage {
         let missingMembers = votes.silentMembers(now: tickedAt) + arbiter.absentMembers
         let addresses = missingMembers.compactMap { votes.view?.member($0)?.record.address }
-        return Set(addresses + arbiter.missingAddresses).sorted()
+        var outage = Outage()
+        outage.missingAddresses = Set(addresses + arbiter.missingAddresses).sorted()
+        outage.prospect = arbiter.prospect
+        return outage
     }
 
     /// Call this before ``join(now:)``, and regularly while ``needsLookups`` or ``remembersLostMember`` holds.

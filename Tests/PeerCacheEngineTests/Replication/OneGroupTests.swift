@@ -132,6 +132,45 @@ import Testing
         }
     }
 
+    @Test func mergeKeepsTheValuesThatTheResumedGroupHasServed() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 3)
+            let keys = 0..<8
+            for key in keys {
+                try await sessions(peers[0]).set(key, "before")
+            }
+            try platform.cutOff([peers[0]])
+            try await platform.wait(for: .seconds(15))
+            for key in keys {
+                try await sessions(peers[1]).set(key, "during")
+            }
+            try platform.unlist(peers[1])
+            try platform.unlist(peers[2])
+            try await platform.wait(atMost: Self.longTime) { peers[0].readiness.isReady }
+
+            try platform.heal()
+            try await platform.wait(atMost: Self.recoveryTimeMax) { platform.isOneReadyCluster }
+            try await platform.wait(for: .seconds(5))
+            for key in keys {
+                try await sessions(peers[1]).expect(key, "before")
+            }
+        }
+    }
+
+    @Test func reasonTellsWhetherLookupsFailOrTheGroupIsAboutToResume() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 2)
+            try platform.cutOff([peers[0]])
+            try await platform.wait(for: .seconds(10))
+            #expect(peers[1].cluster.outage.hasSuffix("may be serving"))
+            platform.setLookups(of: peers[1], to: .failing)
+            try await platform.wait(atMost: .seconds(5)) { peers[1].cluster.outage.contains("lookups") }
+            platform.setLookups(of: peers[1], to: .current)
+            try platform.unlist(peers[0])
+            try await platform.wait(atMost: .seconds(5)) { peers[1].cluster.outage.contains("resumes") }
+        }
+    }
+
     @Test func logoutOfAGroupThatHasYieldedHoldsOnceItReturns() async throws {
         try await SplitPlatform.run { platform in
             let peers = try await platform.startCluster(of: 2)
