@@ -15,6 +15,8 @@ package final class InputRecorder: Sendable {
         var sourceLag = Duration.zero
         /// Whether the inputs have needed more tags than a value can have.
         var hasOverflowed = false
+        /// A cache that the build has read, but that cannot become an input unless `dependsOn` lists it.
+        var refusedInputName: String?
 
         mutating func insert(_ added: some Sequence<HashedTag>) {
             tags.formUnion(added)
@@ -82,6 +84,7 @@ package final class InputRecorder: Sendable {
             state.unfinishedReads += other.unfinishedReads
             state.hasOverflowed = state.hasOverflowed || other.hasOverflowed
             state.sourceLag = max(state.sourceLag, other.sourceLag)
+            state.refusedInputName = state.refusedInputName ?? other.refusedInputName
         }
     }
 
@@ -114,6 +117,21 @@ package final class InputRecorder: Sendable {
     /// Keeps the value from being stored, because changes to one of the caches that it was built from would not remove it.
     func recordUnknownInput() {
         state.withLock { $0.unfinishedReads += 1 }
+    }
+
+    func recordRefusedInput(named name: String) {
+        state.withLock { $0.refusedInputName = name }
+    }
+
+    /// Throws if a cache-only cache's loader has read an unlisted cache. Keeping its value could leave it stale, and removing it with that
+    /// input could lose later updates, so the application must choose.
+    func checkInputs(of cache: CacheDescriptor) throws {
+        guard let name = state.withLock({ $0.refusedInputName }) else { return }
+        throw EngineError(
+            .invalidConfiguration,
+            "Cache \"\(cache.baseName)\" is cache-only, and its loader read cache \"\(name)\". Add that cache to `dependsOn` if its changes "
+                + "should remove the loaded value. Otherwise, read it in a detached task."
+        )
     }
 
     package func endRead() {

@@ -64,14 +64,17 @@ package final class InputTracker: Sendable {
     package func becomeInputOfCurrentLoad() {
         guard let context = LoadContext.current, let recorder = context.inputs, let dependent = context.tracker else { return }
         guard !dependent.hasInput(cache), mayBecomeInput(of: dependent) else { return }
+        // A value without another source must not expire or be removed with an input, unless `dependsOn` asks for that.
+        guard dependent.cache.isReloadable else {
+            recorder.recordRefusedInput(named: cache.baseName)
+            return
+        }
         if !dependencies.addUnlistedInput(cache.name, of: dependent.cache) {
             recorder.recordUnknownInput()
         }
     }
 
     private func mayBecomeInput(of dependent: InputTracker) -> Bool {
-        // A value without another source must not expire or be removed with an input, unless `dependsOn` asks for that.
-        guard dependent.cache.isReloadable else { return false }
         guard dependent.dependencies === dependencies, dependent.cache.baseName != cache.baseName else { return false }
         // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, whose reads can bypass the recorder.
         return cache.failure == nil && !cache.isUntyped && !dependencyNode.isInternal.load(ordering: .relaxed)

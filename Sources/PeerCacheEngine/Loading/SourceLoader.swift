@@ -241,6 +241,7 @@ package final class SourceLoader: Sendable {
                 try await context.run { try await loader.load(key.bytes, old) }
             }
             guard var result = loaded else { return .failed(TooManyLoads()) }
+            try recorder?.checkInputs(of: cache)
             recorder?.apply(to: &result, of: key, in: inputs, old: old)
             complete(&result, of: key)
             return .loaded(result)

@@ -87,6 +87,26 @@ import Testing
         try await carts.expect(1, "old and more")
     }
 
+    @Test(arguments: [Build.loader, .batchLoader], [1, 2])
+    func cacheOnlyLoaderThatReadsAnUnlistedCacheThrows(build: Build, peerCount: Int) async throws {
+        try await withTestCluster(peerCount, prepare: { _ = pages($0, build, options: .cacheOnly()) }) { cluster in
+            for (id, peer) in cluster.peers.enumerated() {
+                let cache = pages(peer, build, options: .cacheOnly())
+                let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(id) }
+                #expect(error?.message.contains("\"products\"") == true)
+                #expect(try await cache.getIfPresent(id) == nil)
+            }
+        }
+    }
+
+    @Test func cacheOnlyLoaderFollowsAListedCache() async throws {
+        let peer = try CachePeer.alone()
+        let cache = pages(peer, options: .cacheOnly().with(dependsOn: [products(peer)]))
+        try await cache.expect(1, "old")
+        await change(1, to: "new", on: peer)
+        try await cache.expect(1, "new")
+    }
+
     @Test func batchesShrinkOnceTheirLoaderHasReadAnotherCache() async throws {
         let peer = try CachePeer.alone()
         let input = products(peer)
