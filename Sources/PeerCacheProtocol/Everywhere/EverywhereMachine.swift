@@ -198,7 +198,8 @@ package struct EverywhereMachine: Sendable {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
         let fallbackDelay = Self.leaderFallbackDelay * position
         if hasValue {
-            if isOrphaned {
+            // The leader may be of another release, so it cannot replace a foreign value for this instance.
+            if position == 0 || isLatestForeign, isOrphaned {
                 // The pause limits the loads while the instances disagree on who is a member.
                 return latestStamp.time + Self.loadPause <= now.reading.time
             }
@@ -214,10 +215,10 @@ package struct EverywhereMachine: Sendable {
         return now.monotonic - fallbackDelay >= deadline
     }
 
-    /// Whether the latest value is foreign, and the instance that loaded it has left. A refresh then replaces it, because otherwise a new
-    /// instance of this release could get no value from the others while its loader fails.
+    /// Whether the instance that loaded the latest value has left. A refresh then replaces the value, because a deploy may have changed
+    /// the loader's configuration. It also gives the remaining release a value of its own to share.
     private var isOrphaned: Bool {
-        guard isLatestForeign, let members else { return false }
+        guard let members, members.me.originTag != latestStamp.origin else { return false }
         return !members.others.contains { $0.originTag == latestStamp.origin }
     }
 

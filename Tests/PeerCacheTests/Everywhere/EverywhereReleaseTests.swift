@@ -101,6 +101,25 @@ import Testing
         }
     }
 
+    @Test(arguments: [1, 3]) func deployThatChangesOnlyTheConfigurationReplacesTheValue(count: Int) async throws {
+        let environment = Lock("old secret")
+        let register = { @Sendable (peer: CachePeer) in
+            let secret = environment.withLock { $0 }
+            // A repeated registration keeps the first loader.
+            return peer.everywhere("credential", initially: "", refreshEvery: .seconds(600)) { secret }
+        }
+        try await withTestCluster(count, prepare: { _ = register($0) }) { cluster in
+            environment.withLock { $0 = "new secret" }
+            for old in cluster.peers {
+                try await cluster.join()
+                try await cluster.stop(old)
+            }
+            try await ClusterClock.sleep(for: .seconds(3))
+            let values = cluster.peers.map { register($0).value }
+            #expect(values == Array(repeating: "new secret", count: count))
+        }
+    }
+
     @Test func adminPageShowsNamesAndAges() async throws {
         try await deployment.run(oldCount: 2) { cluster in
             _ = cluster.peers[1].everywhere("flags", initially: 0, refreshEvery: .seconds(600)) { throw VaultUnavailable() }
