@@ -153,6 +153,14 @@ struct CacheTable: ~Copyable {
         }
     }
 
+    /// The name of the cache that reserves the most memory. Finding it takes O(caches × shards).
+    var nameOfMostReserved: String? {
+        let names = registry.withLock { $0.names }
+        let sizes = names.indices.map { reservedBytes(UInt16($0)) }
+        let largest = sizes.indices.max { sizes[$0] < sizes[$1] }
+        return largest.map { names[$0] }
+    }
+
     var count: Int { registry.withLock { $0.names.count } }
 
     /// The bytes charged for the pages and names. Computing this takes O(caches).

@@ -25,18 +25,18 @@ import Testing
 
         /// - Parameter kind: The kind of a write from another peer or a loader, or `nil` for a write at the owner.
         @discardableResult
-        func write(_ number: Int, to cache: CacheIndex, bytes: Int = 2_000, kind: WriteKind? = nil) -> WriteResult {
+        func write(_ number: Int, to cache: CacheIndex, bytes: Int = 2_000, ttl: Duration? = nil, kind: WriteKind? = nil) -> WriteResult {
             writes += 1
             let key = TestKey("\(number)", hash: publicHash("\(number)"), cache: cache)
             let value = [UInt8](repeating: 1, count: bytes)
             let stamp = StoreFixture.stamp(writes * 10)
             let now = Tick(at: stamp.time)
             if let kind {
-                return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: kind, now: now)
+                return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: ttl, kind: kind, now: now)
             }
             return key.bytes.withUnsafeBytes { keyBytes in
                 value.withUnsafeBytes { valueBytes in
-                    store.set(key.id, keyBytes.bytes, value: valueBytes.bytes, ttl: nil, now: now) { _ in stamp }.0
+                    store.set(key.id, keyBytes.bytes, value: valueBytes.bytes, ttl: ttl, now: now) { _ in stamp }.0
                 }
             }
         }
@@ -113,6 +113,17 @@ import Testing
         #expect(subject.fill(100..<120, in: sessions) == 20)
         subject.fill(100..<200, in: limits, bytes: 16)
         #expect(subject.count(limits) == 200)
+    }
+
+    @Test func sessionStoreThatAHandoffHasOverfilledTakesLogoutMarkers() throws {
+        let subject = try Subject()
+        let sessions = try subject.cache("sessions", .preferred)
+        #expect(subject.fill(0..<3_000, in: sessions, kind: .explicit) < 3_000)
+        #expect(subject.write(3_000, to: sessions, bytes: 1) == .full(.store))
+        // Together, these take more than the last session has left.
+        for number in 4_000..<4_050 {
+            #expect(subject.write(number, to: sessions, bytes: 0, ttl: .seconds(600)) == .stored)
+        }
     }
 
     @Test func evictionOfAValueWithoutAnotherSourceIsCounted() throws {

@@ -120,8 +120,8 @@ extension LockedKeys {
             cache.nearCache.dropNear(key, below: stamp)
         case .timedOut:
             throw cache.owner.unacknowledgedError
-        case .full(let limit):
-            throw cache.descriptor.error(of: .full(limit), from: owner)
+        case .full(let text):
+            throw cache.descriptor.error(of: .full(text), from: owner)
         default:
             return false
         }

@@ -22,8 +22,8 @@ extension CacheDescriptor {
             EngineError(.loadTimedOut, "On peer \(other): \(text)")
         case .rejected(.overloaded):
             EngineError(.overloaded, "Peer \(other) is overloaded.")
-        case .full(let limit):
-            storeFullError(limit, on: other)
+        case .full(let text):
+            EngineError(.storeFull, text)
         case .rejected(.incompatible):
             EngineError(
                 .incompatibleCache,
@@ -58,21 +58,6 @@ extension CacheDescriptor {
             .loadTimedOut,
             "\(event) The thread pool of its process was \(poolDelay / .milliseconds(1)) ms behind, so it may not have run. "
                 + "Look for blocking or CPU-bound code in async functions."
-        )
-    }
-
-    func storeFullError(_ limit: MemoryLimit, on owner: PeerID) -> EngineError {
-        let remedy =
-            switch limit {
-            case .store:
-                "Raise `memory` on all instances"
-            case .quota:
-                "Raise the cache's `memoryMax`"
-            }
-        return EngineError(
-            .storeFull,
-            "Cache \"\(baseName)\" is full on peer \(owner), and cache-only values are never evicted. Nothing was changed. "
-                + "\(remedy), or shorten the `ttl`."
         )
     }
 

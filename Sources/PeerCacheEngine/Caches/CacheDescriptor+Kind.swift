@@ -60,7 +60,9 @@ extension CacheDescriptor {
         }
         switch kind {
         case .cacheOnly where !hasBackingStore:
-            return failsClosed ? .kept : .keptUnlessLoaded
+            guard failsClosed else { return .keptUnlessLoaded }
+            // Session stores, claims and singletons have secret keys.
+            return keysAreSecret ? .preferred : .kept
         // Only rate limiters are such caches. If other caches could evict their counts, a client could reset its limit.
         case .bestEffort where store.hasQuota(index):
             return .selfEvicting

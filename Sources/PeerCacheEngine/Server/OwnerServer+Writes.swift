@@ -27,7 +27,7 @@ extension OwnerServer {
         }
         @Sendable func respond(_ stored: KeyOwner.Stored) {
             if let limit = stored.exceededLimit {
-                reply.send(.full(limit))
+                reply.send(.full(keyOwner.storeFullError(limit).message))
                 return
             }
             switch stored.status {

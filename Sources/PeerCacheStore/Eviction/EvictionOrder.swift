@@ -298,7 +298,7 @@ struct EvictionOrder: ~Copyable {
         switch retention {
         case .reloadable:
             nonReloadable
-        case .kept, .keptUnlessLoaded:
+        case .kept, .preferred, .keptUnlessLoaded:
             kept
         case .evictable, .evictableWithLoss, .selfEvicting:
             nil

@@ -5,14 +5,17 @@ enum Admission {
     case newKey
     /// The owner replaces a value with a larger one.
     case growth
-    /// The value comes from another peer, or is a logout's marker. A refusal loses it. The limit is high enough for all that a store of
+    /// The value comes from another peer, or may be a logout's marker. A refusal loses it. The limit is high enough for all that a store of
     /// the same size has admitted in the other two ways, in whatever order the values arrive.
     case essential
+    /// A preferred cache stores a logout's marker. The logout then frees more than the marker takes.
+    case marker
 
     /// The percentages of the store that all reserved values can take together.
     private static let normalPercent = 85
     private static let essentialPercent = 91
     private static let overfilledPercent = 93
+    private static let markerPercent = 95
 
     /// Returns the total beyond which a store counts as overfilled. Only essential values can take it there.
     static func normalBytesMax(storeBytes: Int) -> Int {
@@ -24,22 +27,31 @@ enum Admission {
     ///   - storeBytes: The store's limit without its fixed memory.
     ///   - otherBytes: The memory that the other caches have reserved.
     ///   - wasOverfilled: Whether the store has been overfilled, as after a scale-down.
-    func bytesMax(storeBytes: Int, otherBytes: Int, wasOverfilled: Bool) -> Int {
+    ///   - isPreferred: Whether the cache's retention is ``Retention/preferred``.
+    func bytesMax(storeBytes: Int, otherBytes: Int, wasOverfilled: Bool, isPreferred: Bool) -> Int {
         func room(_ percent: Int) -> Int {
             storeBytes / 100 * percent - otherBytes
         }
+        let normalRoom = room(Self.normalPercent)
+        // Other caches stop at three quarters, so that a preferred cache of any size still has room after their flood.
+        let growthMax = isPreferred ? normalRoom / 16 * 15 : normalRoom / 4 * 3
         let bytesMax =
             switch self {
             case .newKey:
-                room(Self.normalPercent) / 3 * 2
+                normalRoom / 3 * 2
             case .growth:
-                room(Self.normalPercent) / 16 * 15
+                growthMax
             case .essential:
                 room(Self.essentialPercent) / 16 * 15
+            case .marker:
+                room(Self.markerPercent)
             }
-        // A cache that holds less than the others together has not caused the shortage, so it may use what they have left.
-        let remainder = room(wasOverfilled ? Self.overfilledPercent : Self.normalPercent) / 16 * 15
-        return max(bytesMax, min(otherBytes, remainder))
+
+        // A cache has not caused the shortage while it holds less than the others together, so it may use more of what they have left.
+        // A preferred cache may do so until it holds as much as it could in an empty store.
+        let entitledBytes = isPreferred ? Self.normalBytesMax(storeBytes: storeBytes) / 3 * 2 : otherBytes
+        let remainder = wasOverfilled ? room(Self.overfilledPercent) / 16 * 15 : growthMax
+        return max(bytesMax, min(entitledBytes, remainder))
     }
 
     /// Returns the most that a cache with this quota may keep.
@@ -49,7 +61,7 @@ enum Admission {
             quota
         case .growth:
             quota + min(quota / 2, .max - quota)
-        case .essential:
+        case .essential, .marker:
             .max
         }
     }

@@ -24,6 +24,9 @@ extension ByteStore {
         }
     }
 
+    /// The name of the cache that reserves the most memory.
+    package var largestReservedCache: String? { shared.caches.pointee.nameOfMostReserved }
+
     /// Counts a kept value from another peer that this store has had no room for, if the store itself could not tell.
     package func recordLoss(of id: KeyID) {
         shard(of: id).pointee.withLock { shard in

@@ -1,6 +1,6 @@
-/// The limit that has left no room for a kept value. The raw values are sent on the wire.
-package enum MemoryLimit: String, Sendable {
-    case store = "storeFull"
+/// The limit that has left no room for a kept value.
+package enum MemoryLimit: Sendable {
+    case store
     /// The quota of the value's cache.
-    case quota = "cacheFull"
+    case quota
 }

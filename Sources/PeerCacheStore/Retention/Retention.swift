@@ -12,6 +12,8 @@ package enum Retention: Sendable {
     case selfEvicting
     /// The values are reserved and never evicted. A value that does not fit is refused.
     case kept
+    /// The values are kept, and may take room that other caches must leave. This is for logins and claims.
+    case preferred
     /// Written values are kept, and loaded ones are evictable.
     case keptUnlessLoaded
 
@@ -20,7 +22,7 @@ package enum Retention: Sendable {
         switch self {
         case .reloadable, .evictable, .evictableWithLoss, .selfEvicting:
             false
-        case .kept:
+        case .kept, .preferred:
             true
         case .keptUnlessLoaded:
             !isLoaded

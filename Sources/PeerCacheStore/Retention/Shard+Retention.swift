@@ -78,12 +78,12 @@ extension Shard {
     }
 
     private func admission(of request: WriteRequest, isNewKey: Bool, isAtOwner: Bool) -> Admission {
-        // No caller relies on a loaded value being stored.
-        guard isAtOwner || request.kind == .fill else { return .essential }
         // A logout stores a marker, which must not fail just because logins do.
         if case .value(let value, let ttl?, .explicit) = request.content, value.isEmpty, ttl <= Self.markerTTLMax {
-            return .essential
+            return order.retention(of: request.id.cache.value) == .preferred ? .marker : .essential
         }
+        // No caller relies on a loaded value being stored.
+        guard isAtOwner || request.kind == .fill else { return .essential }
         return isNewKey ? .newKey : .growth
     }
 
@@ -100,7 +100,12 @@ extension Shard {
         }
         let wasOverfilled = shared.budget.pointee.wasOverfilled.load(ordering: .relaxed)
         let ownBytes = shared.caches.pointee.reservedBytes(cache)
-        let bytesMax = admission.bytesMax(storeBytes: storeBytes, otherBytes: totalBytes - ownBytes, wasOverfilled: wasOverfilled)
+        let bytesMax = admission.bytesMax(
+            storeBytes: storeBytes,
+            otherBytes: totalBytes - ownBytes,
+            wasOverfilled: wasOverfilled,
+            isPreferred: order.retention(of: cache) == .preferred
+        )
         return ownBytes + growth - bytesMax
     }
 

@@ -52,8 +52,8 @@ package enum Response: Sendable {
     /// - Parameter reason: `nil` if the receiver gives none, or one that this version does not know.
     case notOwner(placement: UInt64, reason: RefusalReason? = nil)
     /// The owner has no room for a cache-only value. This is sent as `overloaded`, after which earlier versions too know that nothing
-    /// was written.
-    case full(MemoryLimit)
+    /// was written. The text is the message of the caller's error.
+    case full(String)
     case loadFailed(String = "")
     case timedOut(String = "")
     /// The receiver did not carry out the request. This case covers all reasons that have no case of their own.

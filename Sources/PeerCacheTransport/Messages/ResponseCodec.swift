@@ -40,7 +40,8 @@ extension Response {
         case (.superseded, _):
             self = .superseded(wire.stamp)
         case (.overloaded, .set), (.overloaded, .compareAndSet):
-            self = MemoryLimit(rawValue: wire.text).map(Response.full) ?? .rejected(.overloaded)
+            // No other refusal of a write has this status and a text.
+            self = wire.text.isEmpty ? .rejected(.overloaded) : .full(wire.text)
         case (.loadFailed, _):
             self = .loadFailed(wire.text)
         case (.timedOut, .set), (.timedOut, .remove), (.timedOut, .compareAndSet):
@@ -207,9 +208,7 @@ extension Response {
         case .notOwner(let placement, let reason):
             wire.placement = placement
             return .text(reason?.rawValue ?? "")
-        case .full(let limit):
-            return .text(limit.rawValue)
-        case .loadFailed(let message), .timedOut(let message):
+        case .full(let message), .loadFailed(let message), .timedOut(let message):
             return .text(message)
         }
         return .none

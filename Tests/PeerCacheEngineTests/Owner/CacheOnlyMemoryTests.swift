@@ -68,6 +68,29 @@ import Testing
         }
     }
 
+    @Test(arguments: [1, 2]) func floodSparesTheLoginsOfALargeSessionStore(peerCount: Int) async throws {
+        try await withPeers(peerCount) { cluster in
+            let sessions = SessionStore(cluster.peers[0])
+            let drafts = Self.cache("drafts", on: cluster.peers[0])
+            try await cluster.settle()
+            var ids: [String] = []
+            for _ in 0..<Self.floodCount {
+                if let id = try? await sessions.create(Self.padding) {
+                    ids.append(id)
+                }
+            }
+            // A fifth of the sessions ends. The error of the flood names the cache that holds the most.
+            for id in ids.prefix(ids.count / 5) {
+                try await sessions.remove(id)
+            }
+            try await flood(drafts, naming: "cache \"sessions\" holds the most")
+
+            for user in 0..<20 {
+                _ = try await sessions.logIn("Ada", user: "\(user)")
+            }
+        }
+    }
+
     @Test func fullCacheRefusesEveryKindOfWriteButChangesItsKeys() async throws {
         try await withPeers(2) { cluster in
             let drafts = Self.cache("drafts", on: cluster.peers[0])
