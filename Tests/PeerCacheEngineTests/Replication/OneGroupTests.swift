@@ -90,9 +90,15 @@ import Testing
         }
     }
 
+    /// An earlier split makes the survivor slow to declare the winner dead.
     @Test func survivorResumesWithinAMinuteIfDiscoveryDropsTheWinnerAtOnce() async throws {
         try await SplitPlatform.run { platform in
             let peers = try await platform.startCluster(of: 2)
+            try platform.cutOff([peers[0]])
+            try await platform.wait(for: .seconds(10))
+            try platform.heal()
+            try await platform.wait(atMost: .seconds(20)) { platform.isOneReadyCluster }
+            try await platform.wait(for: .seconds(1))
             try platform.cutOff([peers[0]])
             try platform.unlist(peers[0])
             try await platform.wait(for: .seconds(10))
@@ -123,6 +129,45 @@ import Testing
                 try await sessions(survivor).expect(key, "Ada")
                 try await sessions(replacement).expect(key, "Ada")
             }
+        }
+    }
+
+    @Test func mergeKeepsTheValuesThatTheResumedGroupHasServed() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 3)
+            let keys = 0..<8
+            for key in keys {
+                try await sessions(peers[0]).set(key, "before")
+            }
+            try platform.cutOff([peers[0]])
+            try await platform.wait(for: .seconds(15))
+            for key in keys {
+                try await sessions(peers[1]).set(key, "during")
+            }
+            try platform.unlist(peers[1])
+            try platform.unlist(peers[2])
+            try await platform.wait(atMost: Self.longTime) { peers[0].readiness.isReady }
+
+            try platform.heal()
+            try await platform.wait(atMost: Self.recoveryTimeMax) { platform.isOneReadyCluster }
+            try await platform.wait(for: .seconds(5))
+            for key in keys {
+                try await sessions(peers[1]).expect(key, "before")
+            }
+        }
+    }
+
+    @Test func reasonTellsWhetherLookupsFailOrTheGroupIsAboutToResume() async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 2)
+            try platform.cutOff([peers[0]])
+            try await platform.wait(for: .seconds(10))
+            #expect(peers[1].cluster.outage.hasSuffix("may be serving"))
+            platform.setLookups(of: peers[1], to: .failing)
+            try await platform.wait(atMost: .seconds(5)) { peers[1].cluster.outage.contains("lookups") }
+            platform.setLookups(of: peers[1], to: .current)
+            try platform.unlist(peers[0])
+            try await platform.wait(atMost: .seconds(5)) { peers[1].cluster.outage.contains("resumes") }
         }
     }
 
@@ -301,7 +346,9 @@ import Testing
             try await platform.wait(for: .seconds(50))
             #expect(platform.serving.count == 2)
             try platform.cutOff([peers[2]])
-            try await platform.wait(for: .seconds(12))
+            try await platform.wait(atMost: .seconds(20)) {
+                peers[0].cluster.routing.view?.member(peers[2].cluster.me)?.status == .dead
+            }
             try platform.cutOff([peers[1]])
             try await platform.wait(for: .seconds(5))
             try platform.move(peers[1], beside: peers[2])
