@@ -9,6 +9,8 @@ package struct Outbox: Sendable {
         package var stamp: Stamp
         /// The latest queued change that makes the key's earlier versions invalid even if no value can be sent, such as a removal.
         package var invalidatedAt: Stamp?
+        /// Whether one of the queued changes is a removal.
+        package var includesRemoval = false
 
         package var hashedKey: HashedKey { HashedKey(bytes: key.bytes, hash: hash) }
     }
@@ -103,7 +105,7 @@ package struct Outbox: Sendable {
 
     package var count: Int { changes.count + clears.count }
     /// The number of items whose loss would leave invalidated values in the destination. This is O(changes).
-    package var invalidationCount: Int { clears.count + changes.values.count { $0.value.invalidatedAt != nil } }
+    package var invalidationCount: Int { clears.count + changes.values.count { $0.value.includesRemoval } }
     package var isEmpty: Bool { changes.isEmpty && clears.isEmpty }
 
     /// The length of the send queue, including the keys that were sent but not freed yet. Tests check that it stays bounded.
@@ -172,6 +174,11 @@ package struct Outbox: Sendable {
     package mutating func recordInvalidation(of key: OwnedKey, at stamp: Stamp) {
         let previous = changes[key]?.value.invalidatedAt ?? Stamp.zero
         changes[key]?.value.invalidatedAt = max(previous, stamp)
+    }
+
+    /// Makes a key that has just been queued count toward ``invalidationCount``.
+    package mutating func recordRemoval(of key: OwnedKey) {
+        changes[key]?.value.includesRemoval = true
     }
 
     /// Reports that a write queued with `isInProgress` has become visible or was abandoned, so that its key can be sent.

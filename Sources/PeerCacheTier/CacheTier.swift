@@ -30,7 +30,7 @@ package final class CacheTier: BackingStore {
     }
 
     package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isRemoval: Bool) {
-        tier.enqueue(key, hash: hash, stamp, invalidates: isRemoval, isInProgress: true)
+        tier.enqueue(key, hash: hash, stamp, as: isRemoval ? .removal : .write, isInProgress: true)
     }
 
     package func stored(_ key: OwnedKey) {
@@ -38,7 +38,7 @@ package final class CacheTier: BackingStore {
     }
 
     package func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
-        tier.enqueue(key, hash: hash, stamp, invalidates: true)
+        tier.enqueue(key, hash: hash, stamp, as: .writeBehind)
         tier.flush()
     }
 

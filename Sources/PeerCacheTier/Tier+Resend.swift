@@ -155,7 +155,7 @@ extension Tier {
             let hashedKey = cache.descriptor.key(key.bytes)
             // A value that is not current would be sent as a tombstone, which could delete the record that the value was read from.
             guard isRemoval || isCurrent(stamp, of: hashedKey, in: cache) else { continue }
-            enqueue(key, hash: hashedKey.hash, stamp, invalidates: isRemoval)
+            enqueue(key, hash: hashedKey.hash, stamp, as: isRemoval ? .removal : .write)
         }
     }
 }

@@ -193,16 +193,26 @@ extension Tier {
         return results != nil
     }
 
+    /// Why a key is queued. Unless it is a `write`, the key's earlier versions must go even if no value can be sent.
+    package enum ChangeKind {
+        case write
+        /// A load or a repair, for which no caller waits.
+        case writeBehind
+        case removal
+    }
+
     /// Queues a changed key. The key is not read from the store until the change has been written.
-    /// - Parameter invalidates: Whether the key's earlier versions must go even if no value can be sent.
-    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, invalidates: Bool, isInProgress: Bool = false) {
+    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, as kind: ChangeKind, isInProgress: Bool = false) {
         state.withLock { state in
             let hasRoom = state.outbox.enqueue(key, hash: hash, stamp, isInProgress: isInProgress)
             if !hasRoom {
                 state.hasUnreportedOverflow = true
             }
-            if invalidates {
+            if kind != .write {
                 state.outbox.recordInvalidation(of: key, at: stamp)
+            }
+            if kind == .removal {
+                state.outbox.recordRemoval(of: key)
             }
         }
     }
