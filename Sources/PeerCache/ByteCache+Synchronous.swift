@@ -11,12 +11,13 @@ extension ByteCache {
         guard let untyped = synchronousCache(key), !untyped.owner.updateQueue.blocksRead(of: key) else { return nil }
         let start = ClusterClock.monotonicNow
         let key = untyped.descriptor.key(key)
-        // The closure returns nil for a missing value, and false for a value that is too large to read in one piece.
+        let subscribers = untyped.nearCache.subscribers
+        // The closure returns nil for a missing value, and false for a value that is too large to read in one piece or is not settled.
         let outcome = untyped.owner.read(key.hash, untyped.cluster.routing) {
             var isComplete = false
             let isCached = key.withView { key in
                 untyped.entries.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
-                    isComplete = value.byteCount == info.valueBytes
+                    isComplete = value.byteCount == info.valueBytes && subscribers.isSettled(key.hash)
                     if isComplete {
                         value.withUnsafeBytes { body($0) }
                     }
@@ -29,6 +30,7 @@ extension ByteCache {
         case .found(true):
             isCached = true
         case .absent:
+            guard subscribers.isSettled(key.hash) else { return nil }
             isCached = false
         case .refused:
             let replicaReader = untyped.primaryBackup.replicaReader

@@ -98,10 +98,21 @@ package struct ByteCache: Sendable {
                 await untyped.owner.updateQueue.waitToRead(key)
             }
             let readDeadline = hasLoader ? .distantFuture : deadline
-            return try await Deadline.limit(to: readDeadline) {
-                try await untyped.client.read(untyped.descriptor.key(key), othersMayLoad: othersMayLoad, freshness: freshness)
+            let hashedKey = untyped.descriptor.key(key)
+            let found = try await Deadline.limit(to: readDeadline) {
+                try await untyped.client.read(hashedKey, othersMayLoad: othersMayLoad, freshness: freshness)
             }
+            if let replicas = untyped.nearCache.subscribers.settle(hashedKey.hash) {
+                try await Self.wait(for: replicas)
+            }
+            return found
         }
+    }
+
+    /// Waits until the keys that this peer has read as their owner are settled. Other owners wait before they respond.
+    private static func wait(for replicas: PendingReaders) async throws {
+        guard await replicas.wait() == .interrupted else { return }
+        throw PeerCacheError(.peerUnreachable, "This peer stopped waiting for a sick replica, which may still return an older value.")
     }
 
     /// Returns the values in the order of `keys`, with nil for a miss. Each owner is sent one request for every 1,024 of its keys.
@@ -127,6 +138,9 @@ package struct ByteCache: Sendable {
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             let intent = ReadIntent(loadedBy: .cache, freshness: freshness)
             let values = try await Self.readValues(of: list, intent: intent, in: untyped, until: deadline, admit: admit)
+            if let replicas = untyped.nearCache.subscribers.settle(all: list.hashes) {
+                try await Self.wait(for: replicas)
+            }
             return indices.map { values[$0] }
         }
     }

@@ -59,6 +59,14 @@ extension NearStore {
         return stamp.clock <= doubt
     }
 
+    /// Returns whether an invalidation of a key may have arrived since `checkpoint`.
+    package func mayHaveChanged(hash: UInt64, since checkpoint: Checkpoint) -> Bool {
+        let shard = shard(of: hash)
+        shard.lock.lock()
+        defer { shard.lock.unlock() }
+        return shard.watermark(range: watermarkIndex(of: hash)).checkpoint >= checkpoint
+    }
+
     /// Returns whether an invalidation may have outdated a stored copy. This is the test for a response that was requested at `checkpoint`.
     /// - Parameter checkpoint: The copy's store must have all changes whose invalidations preceded this checkpoint.
     package func mayBeStale(hash: UInt64, cache: UInt16, stamp: Stamp, since checkpoint: Checkpoint) -> Bool {

@@ -110,6 +110,9 @@ extension ByteCache {
         let untyped = cache
         guard untyped.strictSupport == nil else { return false }
         let hashedKeys = keys.map(untyped.descriptor.key)
+        let routing = untyped.cluster.routing
+        let replicaReader = untyped.primaryBackup.replicaReader
+        guard !hashedKeys.contains(where: { replicaReader.mayHaveInvalidatedCopy(of: $0, since: stamp, routing) }) else { return false }
         guard await validate(hashedKeys, since: stamp, in: untyped) else { return false }
         // Also check that the placement is unchanged. `validate` skips an owner that has just left, but a replica may have served its keys.
         return !untyped.owner.writes.gate.hasChanged(since: stamp)

@@ -37,6 +37,9 @@ struct OwnerLocks {
             }
             values.append(versioned)
         }
+        // A read lock leaves the replicas' copies in use, and they must not be older than these values.
+        let replicas = cache.nearCache.subscribers.settle(all: keys.lazy.map(\.hash))
+        guard await replicas?.wait() != .interrupted else { return [] }
         return values
     }
 

@@ -202,10 +202,15 @@ package final class CacheDescriptor: Sendable {
     /// Whether the cache has replicas that could read their own copies.
     package var hasReadableCopies: Bool { copies > 1 && !isStrict }
 
+    /// Whether a replica's Redis port may read its own copies. Reads at the owner then wait for that replica, which the readers of a typed
+    /// cache must not. A near cache could also be older than the port's copy.
+    var sharesCopiesWithPorts: Bool { hasReadableCopies && hasNoTypes && !usesNear }
+
     /// Returns whether this peer, as an owner, sends a replica all writes and waits for it as long as that replica expects.
     func accepts(_ interest: ReplicaInterest) -> Bool {
         guard failure == nil, hasReadableCopies, interest.copies == Int(UInt32(clamping: copies)) else { return false }
-        guard acceptsFingerprint(types: interest.fingerprint), renewsNearEntries || interest.nearFor == .zero else { return false }
+        guard acceptsFingerprint(types: interest.fingerprint) else { return false }
+        guard interest.isForPort ? sharesCopiesWithPorts : renewsNearEntries else { return false }
         if case .whileAnswering = readerWait {
             return !interest.needsReadLease
         }

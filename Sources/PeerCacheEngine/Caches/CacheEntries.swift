@@ -86,7 +86,7 @@ package final class CacheEntries: Sendable {
         return found
     }
 
-    private func makeFoundValue(_ bytes: ByteBuffer, tags: ValueTags, info: EntryInfo) -> FoundValue {
+    func makeFoundValue(_ bytes: ByteBuffer, tags: ValueTags, info: EntryInfo) -> FoundValue {
         let ttl = timeLeft(info)
         return FoundValue(bytes: bytes, stamp: info.stamp, ttl: ttl, source: .own, isExpired: ttl == .zero, tags: tags)
     }

@@ -132,7 +132,7 @@ extension PrimaryBackupCache {
     /// Waits like a write until no reader has an older value than the owner, but changes nothing.
     package func waitForReaders(of key: HashedKey) async throws {
         // Only the owner knows whether a replica's Redis port reads its own copies.
-        let mayHavePortReaders = cache.hasNoTypes && cache.hasReadableCopies && !cluster.routing.isOwned(key.hash)
+        let mayHavePortReaders = cache.sharesCopiesWithPorts && !cluster.routing.isOwned(key.hash)
         guard nearCache.readerWait != nil || mayHavePortReaders else { return }
         // No entry is older than this stamp, so the owner treats the removal as superseded.
         _ = try await write(.tombstone(), to: key, olderThan: Stamp.zero.successor)

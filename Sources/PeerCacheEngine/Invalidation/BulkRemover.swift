@@ -49,6 +49,10 @@ package final class BulkRemover: Sendable {
 
     /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
     package func clearLocally(upTo stamp: Stamp) {
+        // The replicas are emptied later, so their Redis ports could return a value after this peer has reported a miss.
+        if nearCache.subscribers.includesPorts {
+            _ = nearCache.subscribers.pause(until: ClusterClock.monotonicNow)
+        }
         for index in caches.indices(sharingNameWith: cache) {
             store.raiseClearWatermark(index, to: stamp)
         }

@@ -176,6 +176,12 @@ final class InvalidationSender: Sendable {
         }
     }
 
+    /// Returns whether a reader has neither acknowledged a key's invalidation nor lost the read lease that preceded it.
+    func mayUseOldValue(of hash: UInt64, underLeaseOf reader: PeerID) -> Bool {
+        guard let notice = state.withLock({ $0.readers[reader]?.ledger.unacknowledged(.key(hash)) }) else { return false }
+        return ClusterClock.monotonicNow < notice.exposure.leaseEnd
+    }
+
     func isAcknowledged(_ invalidation: Unacknowledged) -> Bool {
         state.withLock { $0.readers[invalidation.reader]?.ledger.isAcknowledged(invalidation.notice) ?? false }
     }

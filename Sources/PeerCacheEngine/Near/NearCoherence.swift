@@ -31,6 +31,7 @@ package final class NearCoherence: Sendable {
     let sender: InvalidationSender
     let acknowledgements: ReaderAcknowledgements
     package let offers: NearOffers
+    let arrivals: InvalidationArrivals
     /// The slots of this peer that were repaired, and whose readers have not been sent invalidations yet.
     private let repairedSlots = Lock(SlotSet())
     /// The sharer mask of the readers that have ever subscribed as replicas. The directory does not list their keys.
@@ -49,6 +50,7 @@ package final class NearCoherence: Sendable {
         sender = InvalidationSender(cluster: cluster)
         acknowledgements = ReaderAcknowledgements(cluster: cluster, sender: sender)
         offers = NearOffers(cluster: cluster, sender: sender)
+        arrivals = InvalidationArrivals(clock: cluster.clock)
         bulkInvalidations = Lock(BulkInvalidationLog(position: cluster.clock.reading().rawValue))
         shards = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
@@ -221,6 +223,7 @@ package final class NearCoherence: Sendable {
         case .slots(let slots):
             near.markPossiblyStale(slots.slots)
         case .key(let hash, let stamp):
+            arrivals.record(hash)
             // Do not use a stamp that is too far in the future. The near cache would reject new entries until the clock reached that stamp.
             if clock.accepts(stamp) {
                 let wasRead = near.invalidate(hash: hash, upTo: stamp)

@@ -74,7 +74,7 @@ package final class NearRenewer: Sendable {
     var readsCopiesWithoutNearCache: Bool { hasWantedCopiesWithoutNearCache.load(ordering: .acquiring) }
 
     func requestPermit(for interest: ReplicaInterest, from owner: PeerID) {
-        if interest.nearFor == .zero {
+        if interest.isForPort {
             hasWantedCopiesWithoutNearCache.store(true, ordering: .releasing)
         }
         let now = ClusterClock.monotonicNow.roundedDownToMilliseconds

@@ -54,14 +54,27 @@ package final class PendingReaders: Sendable {
 }
 
 extension Reply {
-    /// Acknowledges a change once its readers have dropped the old values.
+    /// Sends a response once the readers have dropped the old values.
     func send(_ response: Response, after readers: PendingReaders?) {
         guard let readers else {
             send(response)
             return
         }
+        respond(after: readers) { send(response) }
+    }
+
+    /// Calls `respond` once the readers have dropped the old values. If the wait is interrupted, the request fails instead.
+    func respond(after readers: PendingReaders?, _ respond: @escaping @Sendable () -> Void) {
+        guard let readers else {
+            respond()
+            return
+        }
         readers.whenFinished { outcome in
-            send(outcome == .interrupted ? .timedOut() : response)
+            if outcome == .interrupted {
+                send(.timedOut())
+            } else {
+                respond()
+            }
         }
     }
 }

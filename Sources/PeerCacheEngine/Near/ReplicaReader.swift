@@ -3,6 +3,10 @@
 /// A copy is used under the same rule as a near-cache entry: the owner must have confirmed it recently, and no invalidation may have
 /// outdated it. ``ReplicaSubscribers`` is the owner's side.
 package final class ReplicaReader: Sendable {
+    /// The Redis port leaves a value with less time to live to its owner. A copy expires slightly later than the owner's value, so a client
+    /// could otherwise see the key disappear and return.
+    private static let portTimeToLiveMin = TimeSpan.seconds(1)
+
     private let cache: CacheDescriptor
     private let replicator: Replicator
     private let entries: CacheEntries
@@ -21,16 +25,15 @@ package final class ReplicaReader: Sendable {
 
         let hasReplicas = cache.hasReadableCopies && cache.failure == nil && !local.cluster.isObserver
         // Changes wait for a lease only if the values are cache-only, or if they belong to the Redis port.
-        let hasLeases = cache.usesReadLeases || (cache.hasNoTypes && !cache.usesNear)
         let interest = ReplicaInterest(
             cache: cache.nameBytes,
             fingerprint: cache.typeFingerprint,
             copies: cache.copies,
             nearFor: cache.nearFor,
-            needsReadLease: hasLeases
+            needsReadLease: cache.usesReadLeases || cache.sharesCopiesWithPorts
         )
         configuredInterest = hasReplicas && cache.usesNear ? interest : nil
-        allWritesInterest = hasReplicas && hasLeases ? interest : nil
+        allWritesInterest = hasReplicas && cache.sharesCopiesWithPorts ? interest : nil
     }
 
     /// Returns this peer's copy of a key that another peer owns, or `nil` if the owner has to be asked.
@@ -56,11 +59,28 @@ package final class ReplicaReader: Sendable {
         // A missing key may have been evicted here, and only the owner can reload an expired one.
         guard var found = entries.storedValue(key, sizes: sizes), !found.isExpired else { return nil }
         guard !mayBeStale(found, of: key, since: checkpoint) else { return nil }
+        guard freshness == .configured || !mayDifferElsewhere(found, of: key, since: checkpoint) else { return nil }
 
         nearCache.nearRenewer.recordReplicaRead(of: key, stamp: found.stamp, interest, owner: owner)
         // The owner has not registered this peer for the key, so a near-cache entry must be validated first.
         found.isCacheable = false
         return found
+    }
+
+    /// Returns whether a key's copy has been invalidated after `stamp`, if the Redis port may have read that copy.
+    package func mayHaveInvalidatedCopy(of key: HashedKey, since stamp: Stamp, _ routing: Routing) -> Bool {
+        guard allWritesInterest != nil, routing.isReplica(key.slot, copies: cache.copies), !routing.isOwned(key.hash) else { return false }
+        return nearCache.coherence.arrivals.latest(for: key.hash) > stamp.clock
+    }
+
+    /// Returns whether a Redis client could get an older answer from another peer after it has read this copy.
+    private func mayDifferElsewhere(_ found: FoundValue, of key: HashedKey, since checkpoint: Checkpoint) -> Bool {
+        if let ttl = found.ttl, ttl.timeSpan < Self.portTimeToLiveMin {
+            return true
+        }
+        // A new copy can arrive here before its invalidation has reached another replica. The next checkpoint shows that all have it.
+        let hasOtherReplicas = cache.copies > 2
+        return hasOtherReplicas && nearCache.near.mayHaveChanged(hash: key.hash, since: checkpoint)
     }
 
     private func mayBeStale(_ found: FoundValue, of key: HashedKey, since checkpoint: Checkpoint) -> Bool {
@@ -81,4 +101,9 @@ package final class ReplicaReader: Sendable {
         guard replicator.isInSync(slot) else { return false }
         return replicator.lease.isHeld && !replicator.resumption.withholdsValues(of: cache)
     }
+}
+
+extension ReplicaInterest {
+    /// Whether a Redis port wants to read the copies. All other readers of copies also have a near cache.
+    var isForPort: Bool { nearFor == .zero }
 }

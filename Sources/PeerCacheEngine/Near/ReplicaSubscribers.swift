@@ -1,6 +1,9 @@
 /// The replicas that read one cache from their own stores, and are therefore readers of every key in their slots
 /// (`protocol.md, "Reads at replicas"`). This is the owner's side, and ``ReplicaReader`` is the replica's.
 ///
+/// A Redis client can read from several peers in turn, and must not see a value go backwards. If the subscribers serve Redis ports, the owner
+/// therefore reveals a change only once the key is *settled*, which means that no subscriber can still read an older copy.
+///
 /// A registration that replaces another takes over this object, because the replicas still depend on its invalidations.
 package final class ReplicaSubscribers: Sendable {
     /// How long after a transaction's lock replicas may not read their copies. Frequent transactions thus rarely wait for a replica.
@@ -9,6 +12,7 @@ package final class ReplicaSubscribers: Sendable {
     private struct Subscriber {
         /// The replica's bit in the sharer masks.
         let bit: UInt64
+        let servesPort: Bool
         var subscription: ReplicaSubscription
     }
 
@@ -22,12 +26,17 @@ package final class ReplicaSubscribers: Sendable {
     private let state = Lock(State())
     /// Lets writes skip the lock. It changes only under the lock.
     private let hasSubscribers = Atomic(false)
+    /// Lets reads skip the lock. It changes only under the lock.
+    private let hasPortSubscribers = Atomic(false)
 
     init(coherence: NearCoherence) {
         self.coherence = coherence
     }
 
     package var isEmpty: Bool { !hasSubscribers.load(ordering: .sequentiallyConsistent) }
+
+    /// Whether a replica's Redis port may be reading its own copies.
+    var includesPorts: Bool { hasPortSubscribers.load(ordering: .sequentiallyConsistent) }
 
     /// Whether a recent transaction keeps the replicas from reading their copies.
     var isPaused: Bool { state.withLock { ClusterClock.monotonicNow < $0.pausedUntil } }
@@ -46,10 +55,15 @@ package final class ReplicaSubscribers: Sendable {
             let old = state.subscribers[replica]?.subscription
             var subscription = subscription(of: replica, copies: interest.copies, routing, replacing: old)
             subscription.extend(for: interest, now: ClusterClock.monotonicNow)
-            state.subscribers[replica] = Subscriber(bit: bit, subscription: subscription)
-            hasSubscribers.store(true, ordering: .sequentiallyConsistent)
+            state.subscribers[replica] = Subscriber(bit: bit, servesPort: interest.isForPort, subscription: subscription)
+            publish(state)
             return subscription.slots
         }
+    }
+
+    private func publish(_ state: State) {
+        hasSubscribers.store(!state.subscribers.isEmpty, ordering: .sequentiallyConsistent)
+        hasPortSubscribers.store(state.subscribers.values.contains { $0.servesPort }, ordering: .sequentiallyConsistent)
     }
 
     private func subscription(
@@ -121,7 +135,38 @@ package final class ReplicaSubscribers: Sendable {
             state.subscribers.removeAll { replica, subscriber in
                 subscriber.subscription.endsAt <= now || !coherence.sender.isReader(replica)
             }
-            hasSubscribers.store(!state.subscribers.isEmpty, ordering: .sequentiallyConsistent)
+            publish(state)
         }
+    }
+}
+
+// MARK: Settled keys
+
+extension ReplicaSubscribers {
+    /// Returns whether no replica's Redis port can read an older value of a key than this peer has. Call this during or after the lookup,
+    /// because a write could otherwise come in between.
+    package func isSettled(_ hash: UInt64) -> Bool {
+        guard includesPorts, coherence.sender.mayHaveUnacknowledged else { return true }
+        let slot = Slot(hash: hash)
+        return state.withLock { state in
+            for (replica, subscriber) in state.subscribers where subscriber.subscription.slots.contains(slot) {
+                if coherence.sender.mayUseOldValue(of: hash, underLeaseOf: replica) {
+                    return false
+                }
+            }
+            return true
+        }
+    }
+
+    /// Returns what a read must wait for before it returns the key's value or a miss. Returns `nil` if the key is settled.
+    package func settle(_ hash: UInt64) -> PendingReaders? {
+        guard !isSettled(hash) else { return nil }
+        return coherence.acknowledgements.request(.key(hash), waiting: .untilLeaseEnds)
+    }
+
+    /// Like ``settle(_:)``, for several keys.
+    package func settle(all hashes: some Sequence<UInt64>) -> PendingReaders? {
+        guard includesPorts, !hashes.allSatisfy(isSettled) else { return nil }
+        return coherence.acknowledgements.request(.all, waiting: .untilLeaseEnds)
     }
 }

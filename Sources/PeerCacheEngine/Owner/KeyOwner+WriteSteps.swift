@@ -149,6 +149,8 @@ extension KeyOwner {
 
         let takeoverCount = replicator.takeoverCounts[Slot(hash: key.hash)]
         let observers = interestedObservers(of: write, to: key)
+        let subscribers = nearCache.subscribers
+        let invalidatesCopiesFirst = subscribers.includesPorts
         // The store calls the innermost closure under its lock. A `nil` stamp cancels the write.
         var isBlocked = false
         let (result, stamp) = key.withView { view in
@@ -165,6 +167,10 @@ extension KeyOwner {
                         isServing: { replicator.acceptsWrites(key.hash) }
                     )
                     if let stamp {
+                        // A read that sees this write must also see that the key is not settled.
+                        if invalidatesCopiesFirst {
+                            subscribers.changed(key.hash, stamp, except: 0)
+                        }
                         for observer in observers {
                             observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp, isRemoval: write.content.isRemoval)
                         }
@@ -190,7 +196,7 @@ extension KeyOwner {
         let step = decision.next(after: result, others: others.count)
         switch step {
         case .replicate:
-            let readers = nearCache.invalidateNearEntries(of: key, below: stamp)
+            let readers = nearCache.invalidateNearEntries(of: key, below: stamp, includesReplicas: !invalidatesCopiesFirst)
             if readers != 0 {
                 nearCache.coherence.offers.send(write.content, of: key, stamp: stamp, in: cache, to: readers)
             }

@@ -4,6 +4,9 @@ struct BatchItems: Sendable {
     static let bytesMax = 224 * 1024
     private static let estimatedItemBytes = 128
 
+    /// The hashes of the requested keys.
+    private let hashes: [UInt64]
+    private let subscribers: ReplicaSubscribers
     private let withTags: Bool
     private var bytes: [UInt8] = []
     /// The lowest invalidation sequence number among the items. Zero forbids near-caching, so one zero forbids it for all items.
@@ -11,9 +14,11 @@ struct BatchItems: Sendable {
 
     var isEmpty: Bool { bytes.isEmpty }
 
-    init(count: Int, withTags: Bool) {
+    init(hashes: [UInt64], subscribers: ReplicaSubscribers, withTags: Bool) {
+        self.hashes = hashes
+        self.subscribers = subscribers
         self.withTags = withTags
-        bytes.reserveCapacity(count * Self.estimatedItemBytes)
+        bytes.reserveCapacity(hashes.count * Self.estimatedItemBytes)
     }
 
     mutating func append(absent index: Int) {
@@ -69,7 +74,16 @@ struct BatchItems: Sendable {
         lowestNearNumber = min(lowestNearNumber ?? .max, number)
     }
 
+    /// Sends the response once all keys are settled.
     func send(_ reply: Reply) {
+        guard let replicas = subscribers.settle(all: hashes) else {
+            sendNow(reply)
+            return
+        }
+        reply.respond(after: replicas) { sendNow(reply) }
+    }
+
+    private func sendNow(_ reply: Reply) {
         bytes.withUnsafeBytes { reply.send(borrowed: $0, nearNumber: lowestNearNumber ?? 0) }
     }
 }

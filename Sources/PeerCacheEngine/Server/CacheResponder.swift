@@ -5,6 +5,7 @@ package final class CacheResponder: Sendable {
     private let entries: CacheEntries
     private let statistics: CacheStatistics
     private let sharing: NearSharing
+    private let subscribers: ReplicaSubscribers
     private let resolver: any MissResolver
     private let keyLoader: KeyLoader
 
@@ -14,6 +15,7 @@ package final class CacheResponder: Sendable {
         entries = local.entries
         statistics = local.statistics
         sharing = local.sharing
+        subscribers = local.nearCache.subscribers
         resolver = loader.resolver
         keyLoader = loader.keyLoader
     }
@@ -37,6 +39,7 @@ package final class CacheResponder: Sendable {
         var isAnswered = false
         var largeByteCount = 0
         var refreshStamp: Stamp?
+        var unsettledValue: FoundValue?
         let reader = usesNear ? reply.connection.peer : nil
         let now = cluster.clock.tick()
         _ = sharing.visitForReader(request.view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: true) {
@@ -55,6 +58,10 @@ package final class CacheResponder: Sendable {
             }
             content.withUnsafeBytes { bytes in
                 let (tags, value) = info.split(bytes)
+                guard subscribers.isSettled(request.hash) else {
+                    unsettledValue = entries.makeFoundValue(ByteBuffer(bytes: value), tags: ValueTags(tags) ?? .empty, info: info)
+                    return
+                }
                 reply.send(
                     borrowed: value,
                     tags: tags,
@@ -63,6 +70,9 @@ package final class CacheResponder: Sendable {
                     nearNumber: nearNumber
                 )
             }
+        }
+        if let unsettledValue {
+            reply.send(.value(unsettledValue), after: subscribers.settle(request.hash))
         }
         if let refreshStamp {
             keyLoader.refresh(request.key, above: refreshStamp)
@@ -106,13 +116,23 @@ package final class CacheResponder: Sendable {
     ) {
         reply.connection.reserve(for: byteCount, request: reply.id, isRetainedByQueue: false) { [self] in
             let respond: @Sendable () -> Void = { [self] in
-                defer { reply.connection.releaseReservation(bytes: byteCount) }
                 guard let found = entries.storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
-                    sendLateMiss(of: key, status: missStatus, to: reply)
+                    reply.send(lateMiss(of: key, status: missStatus), after: subscribers.settle(key.hash))
+                    reply.connection.releaseReservation(bytes: byteCount)
                     return
                 }
                 let nearNumber = usesNear ? sharing.share(key, found.stamp, with: reply.connection.peer) : 0
-                reply.send(.value(found, nearNumber: nearNumber, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
+                let response = Response.value(found, nearNumber: nearNumber, miss: miss)
+                // The reservation lasts until the key is settled, so that the waiting values count towards the connection's limit.
+                let send: @Sendable (PendingReaders.Outcome) -> Void = { outcome in
+                    reply.send(outcome == .interrupted ? .timedOut() : response, hasRoom: found.bytes.readableBytes <= byteCount)
+                    reply.connection.releaseReservation(bytes: byteCount)
+                }
+                if let replicas = subscribers.settle(key.hash) {
+                    replicas.whenFinished(send)
+                } else {
+                    send(.complete)
+                }
             }
             let task = cluster.tasks.start(respond)
             if task == nil {
@@ -121,16 +141,13 @@ package final class CacheResponder: Sendable {
         }
     }
 
-    /// Responds to a request whose large value disappeared before it could be copied.
-    private func sendLateMiss(of key: HashedKey, status: ResponseStatus, to reply: Reply) {
+    /// Returns the response to a request whose large value disappeared before it could be copied.
+    private func lateMiss(of key: HashedKey, status: ResponseStatus) -> Response {
         // `noLoader` tells the caller that the key is certainly absent, so send it only if this peer still serves the slot.
         if status == .noLoader, !replicator.isServing(key.hash) {
-            reply.send(replicator.notOwner(of: key.hash))
-        } else if status == .absent {
-            reply.send(.absent(known: entries.knownStamp(key)))
-        } else {
-            reply.send(.rejected(status))
+            return replicator.notOwner(of: key.hash)
         }
+        return status == .absent ? .absent(known: entries.knownStamp(key)) : .rejected(status)
     }
 
     package func respond(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {

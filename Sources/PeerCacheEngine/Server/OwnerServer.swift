@@ -10,6 +10,7 @@ final class OwnerServer: Sendable {
     let entries: CacheEntries
     let statistics: CacheStatistics
     let sharing: NearSharing
+    let subscribers: ReplicaSubscribers
     let keyLoader: KeyLoader
     let keyOwner: KeyOwner
     let responder: CacheResponder
@@ -31,6 +32,7 @@ final class OwnerServer: Sendable {
         entries = local.entries
         statistics = local.statistics
         sharing = local.sharing
+        subscribers = local.nearCache.subscribers
         keyLoader = loader.keyLoader
         self.keyOwner = keyOwner
         self.responder = responder
@@ -50,7 +52,7 @@ final class OwnerServer: Sendable {
             statistics.counters.add(.served)
         case .absent:
             statistics.counters.add(.served)
-            request.reply.send(.noLoader(miss: statistics.missReason(request.key)))
+            request.reply.send(.noLoader(miss: statistics.missReason(request.key)), after: subscribers.settle(request.hash))
         case .needsLoad:
             statistics.counters.add(.served)
             serveLoad(request, loadedBy: loader, known: known, usesNear: usesNear)
@@ -99,7 +101,7 @@ final class OwnerServer: Sendable {
                 reply.reject(.overloaded)
             // The backing store has no value either, but the caller may have a loader.
             case .absent where cache.hasBackingStore && !cache.hasLoader && !intent.callerCanLoad:
-                reply.send(.noLoader(miss: miss))
+                reply.send(.noLoader(miss: miss), after: subscribers.settle(key.hash))
             case .value(let loaded) where loaded.isCacheable && loaded.bytes.readableBytes > WireLimits.chunkBytes:
                 responder.respondWithLargeValue(
                     key,
@@ -112,7 +114,9 @@ final class OwnerServer: Sendable {
                 )
             default:
                 let nearNumber = usesNear ? sharing.share(result, key, with: reply.connection.peer) : 0
-                responder.respond(reply, with: result, nearNumber: nearNumber, miss: miss)
+                reply.respond(after: subscribers.settle(key.hash)) { [responder] in
+                    responder.respond(reply, with: result, nearNumber: nearNumber, miss: miss)
+                }
             }
         }
     }
