@@ -104,7 +104,7 @@ extension ByteCache {
 
     /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
     ///
-    /// Owners that are unreachable or run a version without locks are skipped, because locking their keys would fail too. The result is
+    /// Owners that have failed or run a version without locks are skipped, because locking their keys would fail too. The result is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
@@ -146,6 +146,8 @@ extension ByteCache {
         switch response {
         case .rejected(.conflict), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
             return false
+        case .unanswered(.unreachable):
+            return ClusterClock.monotonicNow >= untyped.cluster.connectionDeadline(for: owner)
         default:
             return true
         }

@@ -173,6 +173,11 @@ package final class PrimaryBackupCache: Consistency {
         // A stalled owner would have answered a hit, so a replica can only have an older value.
         case .unanswered(.timedOut) where cluster.health[owner] == .stalled:
             return .failed(.notAuthoritative)
+        case .unanswered(.unreachable) where intent.freshness == .allWrites, .unanswered(.closed) where intent.freshness == .allWrites:
+            if await cluster.waitForExpectedConnection(to: owner, routing, until: deadline.time) {
+                return .failed(.refused(hasSamePlacement: true))
+            }
+            fallthrough
         default:
             return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }

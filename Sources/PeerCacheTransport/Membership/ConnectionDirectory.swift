@@ -15,6 +15,8 @@ package final class ConnectionDirectory: Sendable {
         var peers: [PeerID] = []
         /// The time at which each disconnected peer lost its connection.
         var disconnectedAt: [PeerID: MonotonicTime] = [:]
+        /// The members that have had no connection since this peer learned of them.
+        var newMembers: Set<PeerID> = []
 
         /// Stops routing requests to the connection. It stays in `byID`.
         mutating func stopRouting(to connection: PeerConnection) {
@@ -60,6 +62,11 @@ package final class ConnectionDirectory: Sendable {
         }
     }
 
+    /// Returns whether this peer has had no connection to a member since it learned of that member.
+    package func awaitsFirstConnection(to peer: PeerID) -> Bool {
+        state.withLock { $0.newMembers.contains(peer) }
+    }
+
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
     package func updateMembers(_ members: [PeerID], now: MonotonicTime) {
         state.withLock { state in
@@ -67,7 +74,11 @@ package final class ConnectionDirectory: Sendable {
             state.disconnectedAt = [:]
             for peer in members where state.byPeer[peer] == nil {
                 state.disconnectedAt[peer] = before[peer] ?? now
+                if before[peer] == nil {
+                    state.newMembers.insert(peer)
+                }
             }
+            state.newMembers.formIntersection(members)
         }
     }
 
@@ -114,6 +125,7 @@ package final class ConnectionDirectory: Sendable {
             guard connection.role == .peer else { return }
             state.byPeer[connection.peer, default: []].append(connection)
             state.disconnectedAt[connection.peer] = nil
+            state.newMembers.remove(connection.peer)
             state.rebuildSortedLists()
         }
         changes.notify()
