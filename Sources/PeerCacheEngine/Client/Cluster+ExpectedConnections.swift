@@ -1,5 +1,5 @@
-/// Tells an owner that has failed from one that is about to connect. The Redis port reads a replica only in the first case, because a replica
-/// ignores key locks and can lack the latest write.
+/// Tells an owner that has failed from one that is about to connect. The Redis port reads a replica only in the first case, because a
+/// replica ignores key locks and can lack the latest write.
 extension Cluster {
     /// Returns the time from which a member counts as failed if there is no connection to it.
     package func connectionDeadline(for member: PeerID) -> MonotonicTime {

@@ -3,7 +3,7 @@
 package struct KeyList: Sendable {
     /// The keys in the format of ``WireKeys``. Keys that exceed the size limit are included, but must not be sent.
     package private(set) var bytes: [UInt8] = []
-    private(set) var hashes: [UInt64] = []
+    package private(set) var hashes: [UInt64] = []
     private var endOffsets: [Int] = []
     /// A hash table with linear probing. An element is a key's index plus one, or 0 if empty. The table's size is a power of two, and it is
     /// at most half full. It is allocated for the first key, because a read that the near cache serves has none.

@@ -1,8 +1,8 @@
 /// The replicas that read one cache from their own stores, and are therefore readers of every key in their slots
 /// (`protocol.md, "Reads at replicas"`). This is the owner's side, and ``ReplicaReader`` is the replica's.
 ///
-/// A Redis client can read from several peers in turn, and must not see a value go backwards. If the subscribers serve Redis ports, the owner
-/// therefore reveals a change only once the key is *settled*, which means that no subscriber can still read an older copy.
+/// A Redis client can read from several peers in turn, and must not see a value go backwards. If the subscribers serve Redis ports, the
+/// owner therefore reveals a change only once the key is *settled*, which means that no subscriber can still read an older copy.
 ///
 /// A registration that replaces another takes over this object, because the replicas still depend on its invalidations.
 package final class ReplicaSubscribers: Sendable {
