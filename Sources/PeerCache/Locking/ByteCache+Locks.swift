@@ -104,12 +104,15 @@ extension ByteCache {
 
     /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.
     ///
-    /// Owners that are unreachable or run a version without locks are skipped, because locking their keys would fail too. The result is
+    /// Owners that have failed or run a version without locks are skipped, because locking their keys would fail too. The result is
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
         guard untyped.strictSupport == nil else { return false }
         let hashedKeys = keys.map(untyped.descriptor.key)
+        let routing = untyped.cluster.routing
+        let replicaReader = untyped.primaryBackup.replicaReader
+        guard !hashedKeys.contains(where: { replicaReader.mayHaveInvalidatedCopy(of: $0, since: stamp, routing) }) else { return false }
         guard await validate(hashedKeys, since: stamp, in: untyped) else { return false }
         // Also check that the placement is unchanged. `validate` skips an owner that has just left, but a replica may have served its keys.
         return !untyped.owner.writes.gate.hasChanged(since: stamp)
@@ -143,6 +146,8 @@ extension ByteCache {
         switch response {
         case .rejected(.conflict), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
             return false
+        case .unanswered(.unreachable):
+            return ClusterClock.monotonicNow >= untyped.cluster.connectionDeadline(for: owner)
         default:
             return true
         }
