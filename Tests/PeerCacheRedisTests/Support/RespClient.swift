@@ -32,6 +32,17 @@ final class RespClient {
         try await body(RespClient(channel, inbox))
     }
 
+    /// Like ``connected(to:_:)``, but `connect` opens the channel and adds the given handler to it.
+    static func connected(
+        by connect: (any ChannelHandler & Sendable) async throws -> any Channel,
+        _ body: (RespClient) async throws -> Void
+    ) async throws {
+        let inbox = Inbox()
+        let channel = try await connect(inbox)
+        defer { channel.close(promise: nil) }
+        try await body(RespClient(channel, inbox))
+    }
+
     func send(_ text: String) async throws {
         try await channel.writeAndFlush(ByteBuffer(string: text))
     }
