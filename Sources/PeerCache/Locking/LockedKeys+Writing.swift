@@ -1,4 +1,4 @@
-internal import PeerCacheEngine
+package import PeerCacheEngine
 
 /// The second phase of a transaction, which writes the changed keys and thereby releases their locks.
 extension LockedKeys {
@@ -24,7 +24,7 @@ extension LockedKeys {
         }
         let isAcknowledged = try await PeerCacheError.converting {
             try await cache.otherVersions.invalidating([bytes]) {
-                try await cache.derivedValues.changing(.keys([key.hash]), until: lock.deadline) {
+                try await cache.derivedValues.changing(.keys([key.hash]), until: writeDeadline) {
                     try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
                 }
             }
@@ -35,6 +35,14 @@ extension LockedKeys {
         }
         cache.statistics.counters.add(content.isRemoval ? .removes : .sets)
         return true
+    }
+
+    /// Overwrites locked keys with one request per owner, and releases their locks.
+    /// - Returns: The keys whose write was not acknowledged. The caller then calls ``writeIfLocked(_:to:isOverwrite:)`` for them.
+    package func overwriteTogether(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [[UInt8]] {
+        let pairs = values.map { BatchWriter.Pair(key: cache.descriptor.key($0.key), value: $0.value) }
+        let unwritten = await cache.batchWriter.writeLocked(pairs, ttl: ttl, lockToken: lock.token, until: writeDeadline)
+        return unwritten.map { values[$0].key }
     }
 
     /// Uses a compare-and-set to write a key whose lock was lost.

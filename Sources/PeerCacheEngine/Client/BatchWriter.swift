@@ -47,6 +47,8 @@ package final class BatchWriter: Sendable {
         let ttl: Duration?
         let jitter: Jitter
         let deadline: MonotonicTime
+        /// The token of the transaction that has locked the keys, if there is one.
+        var lockToken: UInt64?
 
         var isRemoval: Bool { pairs[0].value == nil }
     }
@@ -100,29 +102,11 @@ package final class BatchWriter: Sendable {
         }
     }
 
-    /// Like `writeMany`, but a failure affects only its own pair.
-    /// - Returns: The error for each pair, or `nil` where the write succeeded.
-    package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: MonotonicTime) async -> [(any Error)?] {
-        let write = BatchWrite(pairs: pairs, ttl: ttl, jitter: .none, deadline: deadline(of: pairs, since: start))
-        let unwritten = await writeInBatches(write)
-        return await withTaskGroup(of: (Int, (any Error)?).self) { group in
-            for pair in unwritten {
-                group.addTask {
-                    do {
-                        try await self.writeIndividually(pair.index, of: write)
-                        return (pair.index, nil)
-                    } catch {
-                        let failure = pair.mayBeWritten ? KeyRouter.indeterminate(error) : error
-                        return (pair.index, self.statistics.recordFailure(failure))
-                    }
-                }
-            }
-            var errors = [(any Error)?](repeating: nil, count: pairs.count)
-            for await (index, error) in group {
-                errors[index] = error
-            }
-            return errors
-        }
+    /// Overwrites keys that a transaction has locked, and releases their locks. It skips each key whose lock was lost.
+    /// - Returns: The indices of the pairs that were not acknowledged. They are not retried.
+    package func writeLocked(_ pairs: [Pair], ttl: Duration?, lockToken: UInt64, until deadline: MonotonicTime) async -> [Int] {
+        let write = BatchWrite(pairs: pairs, ttl: ttl, jitter: .none, deadline: deadline, lockToken: lockToken)
+        return await writeInBatches(write).map(\.index)
     }
 
     private func deadline(of pairs: [Pair], since start: MonotonicTime) -> MonotonicTime {
@@ -251,9 +235,9 @@ package final class BatchWriter: Sendable {
         } else {
             content = .tombstone()
         }
-        var ownerWrite = KeyOwner.Write(content: content)
-        ownerWrite.isBatched = true
-        let stored = keyOwner.writeNow(ownerWrite, to: pair.key)
+        guard let stored = keyOwner.writeInBatch(KeyOwner.Write(content: content), to: pair.key, lockToken: write.lockToken) else {
+            return false
+        }
         guard stored.status == .ok || stored.status == .superseded else { return false }
 
         // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
@@ -301,7 +285,8 @@ package final class BatchWriter: Sendable {
                     fence: fence,
                     ttl: write.ttl,
                     jitter: write.jitter,
-                    isRemoval: write.isRemoval
+                    isRemoval: write.isRemoval,
+                    lockToken: write.lockToken
                 )
                 return await cluster.call(owner, cache.message(request, body: body), timeout: timeout)
             }

@@ -181,7 +181,15 @@ extension OwnerServer {
     }
 
     /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
-    func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
+    func serveWriteMany(
+        _ request: CacheRequest,
+        start: Stamp,
+        fence: Stamp,
+        ttl: Duration?,
+        jitter: Jitter,
+        isRemoval: Bool,
+        lockToken: UInt64?
+    ) {
         guard cache.ackedBy == 1, !cache.hasBackingStore else {
             request.reply.reject(.unsupported)
             return
@@ -203,9 +211,11 @@ extension OwnerServer {
             let key = HashedKey(bytes: Array(keyBytes), hash: cache.secret.hash(keyBytes))
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: start.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
-            var write = KeyOwner.Write(content: content, writeLimit: request.message.writeLimit, start: start)
-            write.isBatched = true
-            let stored = keyOwner.writeNow(write, to: key)
+            let write = KeyOwner.Write(content: content, writeLimit: request.message.writeLimit, start: start)
+            guard let stored = keyOwner.writeInBatch(write, to: key, lockToken: lockToken) else {
+                statuses.append(PairStatus.skipped.rawValue)
+                continue
+            }
             if firstStamp == .zero {
                 firstStamp = stored.stamp
             }

@@ -411,7 +411,7 @@ extension IncomingMessage {
         switch request {
         case .write, .replicate, .invalidateFromRegion:
             Content(content).isRemoval
-        case .writeMany(_, _, _, _, let isRemoval):
+        case .writeMany(_, _, _, _, let isRemoval, _):
             isRemoval
         case .removeOlder, .inspect:
             true

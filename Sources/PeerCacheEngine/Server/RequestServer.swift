@@ -156,8 +156,8 @@ final class RequestServer: MessageHandler {
             }
         case .write(let start, let fence, let usesNear):
             owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
-        case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
-            owner.serveWriteMany(request, start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
+        case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval, let lockToken):
+            owner.serveWriteMany(request, start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval, lockToken: lockToken)
         case .readForUpdate(let locking, let callerCanLoad):
             owner.serveReadForUpdate(request, locking: locking, callerCanLoad: callerCanLoad)
         case .compareAndSet(_, let expected, let lockToken, let preserved):

@@ -84,6 +84,8 @@ package enum RequestKind: UInt32, Sendable {
     case unlock = 81
     /// Responds with `conflict` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
     case validate = 82
+    /// Like `writeMany`, but for keys that a transaction has locked. It has its own number, because older peers would ignore the token.
+    case writeManyLocked = 83
     /// Counts a request against a rate limit at the key's owner. The payload is a `RateLimitRequest`, and the response a `RateLimitAnswer`.
     case takeFromRateLimit = 90
     /// Delivers a channel's message, or a notice about the sender's messages. The payload is a `ChannelPacket`. No response is sent.
@@ -183,6 +185,8 @@ extension RequestKind: CustomStringConvertible {
             "unlock"
         case .validate:
             "validate"
+        case .writeManyLocked:
+            "setManyLocked"
         case .takeFromRateLimit:
             "take"
         case .publish:

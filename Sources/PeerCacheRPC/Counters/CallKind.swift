@@ -14,7 +14,7 @@ package enum CallKind: Int, CaseIterable, Sendable {
             case .set, .writeMany, .endLease, .remove, .removeOlder, .compareAndSet, .readClock, .clear, .removeTags, .announceCaches,
                 .invalidateFromRegion:
                 .write
-            case .lock, .unlock:
+            case .lock, .unlock, .writeManyLocked:
                 .write
             case .takeFromRateLimit, .publish:
                 .write

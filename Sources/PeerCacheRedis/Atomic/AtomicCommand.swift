@@ -9,6 +9,14 @@ struct AtomicCommand: Sendable {
         case aborted(Reply)
     }
 
+    /// What differs if the command stands for a ``WriteBatch``. Its reply is then a list, unless nothing was written.
+    struct Batch: Sendable {
+        /// Whether to take a lock even for a single key.
+        let needsLocks: Bool
+        /// Returns the reply if some keys were not written. It receives the body's reply, if that is known, and the error of each such key.
+        let replyAfterFailures: @Sendable (Reply?, [DatabaseKey: any Error]) -> Reply
+    }
+
     var keys: [DatabaseKey]
     var isReadOnly = false
     /// Whether the body reads the values. This is false if it only needs to know which keys exist.
@@ -19,6 +27,7 @@ struct AtomicCommand: Sendable {
     var onlyOverwrites = false
     var runsScript = false
     var watched: WatchedKeys?
+    var batch: Batch?
     /// The fallback to use if the keys cannot be locked. If this is nil, the runner uses its own key-by-key fallback.
     var runWithoutLocks: (@Sendable () async -> Reply)?
     /// The command's logic. It may run several times, so it must have no side effects outside the key space.

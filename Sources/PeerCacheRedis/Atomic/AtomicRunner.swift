@@ -8,6 +8,7 @@ internal import PeerCacheTransport
 /// its body and writes the changes.
 struct AtomicRunner {
     typealias Interruption = AtomicCommand.Interruption
+    private typealias Failures = [DatabaseKey: any Error]
 
     /// A command's keys in one database.
     private struct KeyGroup {
@@ -55,7 +56,7 @@ struct AtomicRunner {
                     return try evaluate([:]).reply
                 }
                 let needsLocks = keys.count > 1 || command.watched != nil || server.store(key.database).isStrict
-                if needsLocks {
+                if needsLocks || command.batch?.needsLocks == true {
                     return try await runLocked(keys, since: start)
                 }
                 return try await compareAndSet(key)
@@ -94,7 +95,13 @@ struct AtomicRunner {
             }
         }
 
-        let replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript, change)
+        let replies: [Reply]
+        do {
+            replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript, change)
+        } catch {
+            guard let batch = command.batch else { throw error }
+            return batch.replyAfterFailures(nil, [key: error])
+        }
         guard let reply = replies.first else {
             throw interruption.withLock { $0 }
         }
@@ -110,7 +117,12 @@ struct AtomicRunner {
         }
         let unordered = groups.map { KeyGroup(database: $0.key, keys: $0.value) }
         let ordered = unordered.sorted { isLocked($0.database, before: $1.database) }
-        let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
+        let deadline =
+            if command.batch == nil {
+                server.limits.lockDeadline(keyCount: keys.count, since: start)
+            } else {
+                server.limits.batchLockDeadline(keyCount: keys.count)
+            }
         return try await LockedKeys.retrying { try await runLocked(keys, inOrder: ordered, until: deadline) }
     }
 
@@ -155,10 +167,7 @@ struct AtomicRunner {
         }
 
         let evaluation = try evaluate(states)
-        if let failure = await commit(keys, from: evaluation.space, &locks, lockDeadline: deadline) {
-            return failure
-        }
-        return evaluation.reply
+        return await commit(keys, from: evaluation, &locks, lockDeadline: deadline)
     }
 
     /// Locks and reads keys of one database. Returns nil if an owner does not support key locks.
@@ -166,10 +175,11 @@ struct AtomicRunner {
         let store = server.store(database)
         // A strict cache cannot read a key's metadata without also reading its value.
         let needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
+        let valueBytesMax = command.batch == nil ? server.limits.replyBytesMax : server.limits.batchBytesMax
         return try await store.lock(
             keys.map(\.bytes),
             command.isReadOnly ? .read : .write,
-            valueBytesMax: needsValues ? server.limits.replyBytesMax : nil,
+            valueBytesMax: needsValues ? valueBytesMax : nil,
             until: deadline
         )
     }
@@ -181,13 +191,13 @@ struct AtomicRunner {
         locks = [:]
     }
 
-    /// Writes the changed keys. Returns an error reply if that fails, in which case the caller must release `locks`.
+    /// Writes the changed keys. Returns the command's reply. The caller must release what remains in `locks`.
     private func commit(
         _ keys: Set<DatabaseKey>,
-        from space: KeySpace,
+        from evaluation: Evaluation,
         _ locks: inout [Int: any KeyLocks],
         lockDeadline: MonotonicTime
-    ) async -> Reply? {
+    ) async -> Reply {
         let isPastDeadline = ClusterClock.monotonicNow >= lockDeadline + LockedKeys.commitDelayMax
         guard !isPastDeadline, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
@@ -197,28 +207,34 @@ struct AtomicRunner {
         }
         defer { server.commits.leave() }
 
+        let space = evaluation.space
         let changed = keys.filter { space.change(of: $0) != .keep }
         // Unlock the unchanged keys first. The writes may have to wait for a placement change, and these locks would delay it.
         for (database, lock) in locks {
             let changedInDatabase = changed.lazy.filter { $0.database == database }
             lock.release(except: Set(changedInDatabase.map(\.bytes)))
         }
-        if let error = await write(changed, from: space, locks) {
-            let cause = (error as? PeerCacheError)?.message ?? "\(error)"
-            return .error("ERR the command may have written only some of its keys: \(cause)")
+        let failures = await write(changed, from: space, locks)
+        guard let error = failures.values.first else {
+            // Each write has released its own lock.
+            locks = [:]
+            return evaluation.reply
         }
-        // Each write has released its own lock.
-        locks = [:]
-        return nil
+        if let batch = command.batch {
+            return batch.replyAfterFailures(evaluation.reply, failures)
+        }
+        let cause = (error as? PeerCacheError)?.message ?? "\(error)"
+        return .error("ERR the command may have written only some of its keys: \(cause)")
     }
 
-    /// Writes all keys, even if one of the writes fails, and returns the first error. The exception is a value in a cache-only
-    /// database, which may be full. No key is removed before those are stored, because `RENAME` would otherwise lose the value.
+    /// Writes all keys, even if one of the writes fails, and returns the errors. The exception is a value in a cache-only
+    /// database, which may be full. No key is removed before those are stored, because `RENAME` would otherwise lose the value. The keys
+    /// of a batch are independent, so they need no such exception.
     ///
     /// To avoid a deadlock, two kinds of keys are written last: keys in strict caches, and keys whose lock was lost. Their writes may wait
     /// for a placement change. The placement change in turn waits until all other keys are written and unlocked. If the waiting writes
     /// started first, they could use up the concurrency limit and block the other writes.
-    private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
+    private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> Failures {
         let strict = keys.filter { server.store($0.database).isStrict }
         let lost = Lock<[DatabaseKey]>([])
         let writeIfLocked: @Sendable (DatabaseKey) async throws -> Void = { key in
@@ -230,44 +246,60 @@ struct AtomicRunner {
             }
         }
 
-        func writeAll(_ ordered: [DatabaseKey]) async -> (any Error)? {
-            let lockedError = await forEach(ordered, writeIfLocked)
+        func writeAll(_ ordered: [DatabaseKey]) async -> Failures {
+            let lockedFailures = await writeLocked(ordered, from: space, locks, individually: writeIfLocked)
             let lostKeys = lost.withLock { exchange(&$0, with: []) }
-            let fallbackError = await forEach(lostKeys) { key in
+            let fallbackFailures = await forEach(lostKeys) { key in
                 try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
             }
-            return lockedError ?? fallbackError
+            return lockedFailures.merging(fallbackFailures) { first, _ in first }
         }
 
-        let refusable = keys.filter { server.store($0.database).isCacheOnly && space.change(of: $0) != .remove }
-        if let error = await writeAll(Array(refusable)) {
-            return error
-        }
+        let refusable = keys.filter { command.batch == nil && server.store($0.database).isCacheOnly && space.change(of: $0) != .remove }
+        let failures = await writeAll(Array(refusable))
+        guard failures.isEmpty else { return failures }
         return await writeAll(Array(keys.subtracting(strict).subtracting(refusable)) + Array(strict))
     }
 
-    /// Calls `write` for each key in order, with limited concurrency, and returns the first error.
-    private func forEach(_ keys: [DatabaseKey], _ write: @escaping @Sendable (DatabaseKey) async throws -> Void) async -> (any Error)? {
-        await withTaskGroup(of: (any Error)?.self) { group in
-            var firstError: (any Error)?
+    /// Writes an ``OverwriteGroup`` and the other keys concurrently. If the others waited for a stalled owner, their locks would expire.
+    private func writeLocked(
+        _ keys: [DatabaseKey],
+        from space: KeySpace,
+        _ locks: [Int: any KeyLocks],
+        individually write: @escaping @Sendable (DatabaseKey) async throws -> Void
+    ) async -> Failures {
+        guard let group = OverwriteGroup(largestAmong: keys, in: space), !server.store(group.database).isStrict else {
+            return await forEach(keys, write)
+        }
+        let groupKeys = group.keys
+        async let otherFailures = forEach(keys.filter { !groupKeys.contains($0) }, write)
+        let unwritten = await group.write(under: locks[group.database])
+        let groupFailures = await forEach(unwritten, write)
+        return await groupFailures.merging(otherFailures) { first, _ in first }
+    }
+
+    /// Calls `write` for each key in order, with limited concurrency, and returns the errors.
+    private func forEach(_ keys: [DatabaseKey], _ write: @escaping @Sendable (DatabaseKey) async throws -> Void) async -> Failures {
+        guard !keys.isEmpty else { return [:] }
+        return await withTaskGroup(of: (DatabaseKey, (any Error)?).self) { group in
+            var failures: Failures = [:]
             for (index, key) in keys.enumerated() {
-                if index >= Self.concurrentWritesMax, let error = await group.next() {
-                    firstError = firstError ?? error
+                if index >= Self.concurrentWritesMax, let (finished, error) = await group.next() {
+                    failures[finished] = error
                 }
                 group.addTask {
                     do {
                         try await write(key)
                     } catch {
-                        return error
+                        return (key, error)
                     }
-                    return nil
+                    return (key, nil)
                 }
             }
-            for await error in group {
-                firstError = firstError ?? error
+            for await (key, error) in group {
+                failures[key] = error
             }
-            return firstError
+            return failures
         }
     }
-
 }

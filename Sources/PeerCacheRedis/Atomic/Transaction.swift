@@ -57,12 +57,6 @@ struct Transaction: Sendable {
         hasQueueError = true
     }
 
-    /// The keys that the transaction uses, or nil if the transaction must wait for all of the client's earlier commands.
-    var keys: [DatabaseKey]? {
-        guard isPlain, !usesWholeDatabase else { return nil }
-        return steps.map(\.key)
-    }
-
     /// Whether ``steps`` lists all keys that the transaction uses. This is false if it watches keys or contains an ``AtomicCommand``.
     private var isPlain: Bool { watched == nil && !parts.contains(where: \.isAtomic) }
 

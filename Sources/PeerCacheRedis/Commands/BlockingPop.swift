@@ -47,7 +47,6 @@ extension Command {
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
         let timeout = TimeSpan.nanoseconds(Int64(seconds * 1e9))
         let deadline = seconds == 0 ? MonotonicTime.distantFuture : ClusterClock.monotonicNow + timeout
-        // As in Redis, the client's later commands wait for this one, regardless of their keys.
         return .task(.all) { await poll(command, until: deadline, sessionID: id, server) }
     }
 

@@ -76,7 +76,7 @@ final class Command: Sendable {
         case session(@Sendable (Arguments, inout Session, RedisServer) throws(CommandError) -> Reply)
         /// An asynchronous command that does not involve any particular key.
         case server(@Sendable (Arguments, Session, RedisServer) async throws -> Reply)
-        /// An asynchronous command that involves all keys. It never runs concurrently with the same client's other key commands.
+        /// An asynchronous command that involves all keys.
         case database(@Sendable (Arguments, Session, RedisServer) async throws -> Reply)
         case multi
         case exec

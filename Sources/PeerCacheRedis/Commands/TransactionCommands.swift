@@ -27,9 +27,7 @@ extension Command {
             throw CommandError("ERR more than \(WatchedKeys.countMax) keys are watched")
         }
         session.watched = watched
-        // Treat `WATCH` as a write, so that the client's next read waits for it. That read could otherwise return a value that is older
-        // than the watched version.
-        return .task(.some(keys, database: database, isWrite: true)) {
+        return .task(.listed) {
             do {
                 try await watched.watch(keys, in: database, of: server)
             } catch {

@@ -40,4 +40,12 @@ final class ReadCharge: Sendable {
         }
         return isRefused ? nil : replies
     }
+
+    /// Like ``run(_:)``, but also returns nil if the replies do not fit. They can be larger than the values, because keys can repeat.
+    func runIfFitting(_ read: () async -> [Reply]) async -> [Reply]? {
+        guard let replies = await run(read) else { return nil }
+        let replyBytes = replies.reduce(0) { $0 + $1.byteCount }
+        guard !MemoryShare.isLarge(replyBytes) || memory.fits(replyBytes) else { return nil }
+        return replies
+    }
 }

@@ -2,15 +2,17 @@ internal import NIOCore
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// The channel handler for one client connection. It parses commands, dispatches them and writes the replies in order. It is confined to
-/// the connection's event loop, and only starts a task for commands that this process cannot answer immediately.
+/// The channel handler for one client connection. It parses commands, runs them in order and writes the replies. It is confined to the
+/// connection's event loop, and only starts a task for commands that this process cannot answer immediately.
+///
+/// A connection has at most one task. Commands that arrive meanwhile wait in the ``CommandQueue``, and can then form a ``CommandBatch``.
 final class RedisHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
     private enum Phase {
         case open
-        /// No further commands start. The connection closes once the commands in flight have been answered.
+        /// No further commands start. The connection closes once the queued commands have been answered.
         case draining
         case closed
     }
@@ -23,8 +25,25 @@ final class RedisHandler: ChannelInboundHandler {
         case needsPass
     }
 
-    /// No new command starts while the client's commands in flight total this many bytes.
-    private static let inFlightBytesMax = 1 << 20
+    /// The state of the queue's first command.
+    private enum Execution {
+        case notStarted
+        /// The command could not run synchronously, and needs a task.
+        case attempted(KeyRunner.Progress)
+        /// The command is a read whose reply did not fit into the ``ClientMemory``. It runs again when this much memory is available.
+        case postponed(replyBytes: Int)
+        /// A task runs the command or its batch. Memory is reserved if the command was postponed before.
+        case running(reservedBytes: Int)
+    }
+
+    private enum TaskResult: Sendable {
+        /// The replies to the task's first commands. Its other commands have had no effect.
+        case replies([Reply])
+        case postponed(replyBytes: Int)
+    }
+
+    /// No further command is parsed while the client's unfinished commands total this many bytes.
+    private static let queuedCommandBytesMax = 1 << 20
     /// No new command starts while the client's queued replies total this many bytes.
     private static let queuedReplyBytesMax = 1 << 20
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
@@ -44,25 +63,14 @@ final class RedisHandler: ChannelInboundHandler {
     private var parser: RespParser
     private var input = ByteBuffer()
     private var output = ReplyWriter()
-    private var queue = ReplyQueue()
-    /// The command that is waiting for earlier, conflicting commands to finish.
-    private var blocked: (work: Work, access: ReplyQueue.Access)?
-    /// The session state to restore if the running transaction fails, or nil if the transaction did not change the session. No other
-    /// command is parsed or run while this is set, because the transaction's outcome decides which database the next command uses.
+    private var queue = CommandQueue()
+    private var execution = Execution.notStarted
+    /// The session state to restore if the last queued transaction fails, or nil if the transaction did not change the session. No other
+    /// command is parsed while this is set, because the transaction's outcome decides which database the next command uses.
     private var rollback: Session.Checkpoint?
-    /// The batches that are still being filled. They start after the available input has been parsed.
-    private var batches: [CommandBatch] = []
-    /// The reads that wait for memory, oldest first. No further command starts until they have run again.
-    private var postponed: [PostponedRead] = []
     private var memory: MemoryShare
     /// The size of the command that is being received.
     private var partialBytes = 0
-    /// The size of the command that has been parsed but not started, including its transaction if it is `EXEC`.
-    private var parsedBytes = 0
-    /// The total size of the commands that are running in tasks or waiting in `batches` or `postponed`.
-    private var inFlightBytes = 0
-    /// The postponed read that is running again, with the expected size of its replies.
-    private var repeatedRead: (firstNumber: Int, replyBytes: Int)?
     /// The total size of the large writes that the channel has not finished.
     private var unsentBytes = 0
     /// The total size of what has been read from the channel and written to it.
@@ -140,20 +148,14 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        // Let the commands in flight finish. The client may still want them to run, and may simply not need the replies.
+        // Let the queued commands finish. The client may still want them to run, and may simply not need the replies.
         phase = .closed
-        blocked = nil
         closeTimer?.cancel()
         input = ByteBuffer()
         partialBytes = 0
-        parsedBytes = 0
         session.transaction = nil
-        for read in postponed {
-            inFlightBytes -= read.commandBytes
-        }
-        postponed = []
-        queue = ReplyQueue()
-        countMemory(context)
+        queue.removeCommandsThatMayBeBlocked()
+        resume(context)
         context.fireChannelInactive()
     }
 
@@ -171,9 +173,26 @@ final class RedisHandler: ChannelInboundHandler {
 
     // MARK: Commands
 
-    private func canStartCommand(_ context: ChannelHandlerContext) -> Bool {
-        guard isWritable, blocked == nil, rollback == nil, postponed.isEmpty, queue.count < window.size else { return false }
-        guard queue.waitingBytes < Self.queuedReplyBytesMax, inFlightBytes < Self.inFlightBytesMax else { return false }
+    private var hasRoomForReplies: Bool { isWritable && queue.replyBytes < Self.queuedReplyBytesMax }
+
+    private var isPostponed: Bool {
+        guard case .postponed = execution else { return false }
+        return true
+    }
+
+    /// Whether the queue's first command waits for nothing.
+    private var canStartQueuedCommand: Bool {
+        switch execution {
+        case .notStarted, .attempted:
+            queue.firstCommand != nil && (phase == .closed || hasRoomForReplies)
+        case .postponed, .running:
+            false
+        }
+    }
+
+    private func canParseCommand(_ context: ChannelHandlerContext) -> Bool {
+        guard hasRoomForReplies, rollback == nil, !isPostponed else { return false }
+        guard queue.count < window.size, queue.commandBytes < Self.queuedCommandBytesMax else { return false }
         return hasMemoryForCommand(context)
     }
 
@@ -188,11 +207,14 @@ final class RedisHandler: ChannelInboundHandler {
             // Flushing completed replies makes room for more commands.
             flush(context)
             let needsInput = parseAndDispatch(context)
-            startBatches(context)
-            repeatPostponedReads(context)
+            startQueuedCommands(context)
+            repeatPostponedRead(context)
             flush(context)
             // If commands are still buffered, run another iteration, because no other event would start them.
-            if !needsInput, phase == .open, canStartCommand(context) {
+            if !needsInput, phase == .open, canParseCommand(context) {
+                processing = .needsPass
+            }
+            if canStartQueuedCommand {
                 processing = .needsPass
             }
         }
@@ -202,12 +224,12 @@ final class RedisHandler: ChannelInboundHandler {
             input = ByteBuffer()
         }
         countMemory(context)
-        setAutoRead(context, phase != .open || canStartCommand(context))
+        setAutoRead(context, phase != .open || canParseCommand(context))
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
     private func parseAndDispatch(_ context: ChannelHandlerContext) -> Bool {
-        while phase == .open, canStartCommand(context) {
+        while phase == .open, canParseCommand(context) {
             do throws(ProtocolError) {
                 guard try parser.next(&input) else {
                     partialBytes = input.readableBytes
@@ -234,114 +256,42 @@ final class RedisHandler: ChannelInboundHandler {
     private func dispatchParsedCommand(_ context: ChannelHandlerContext) {
         let work = session.interpret(parser.command, server)
         partialBytes = 0
-        parsedBytes = parser.command.bytes.readableBytes
-        if MemoryShare.isLarge(parsedBytes) {
+        var byteCount = parser.command.bytes.readableBytes
+        if MemoryShare.isLarge(byteCount) {
             // The parser and the rest of the input share the command's storage, and would keep it after the command has finished.
             parser.releaseCommand()
             input = input.withUnsafeReadableBytes { ByteBuffer(bytes: $0) }
         }
-        if case .transaction(let transaction) = work {
-            parsedBytes += transaction.bytes
-        }
-        dispatch(work, context)
-    }
 
-    private func dispatch(_ work: Work, _ context: ChannelHandlerContext) {
-        perform(work, context)
-        if blocked == nil {
-            parsedBytes = 0
-        }
-    }
-
-    private func perform(_ work: Work, _ context: ChannelHandlerContext) {
         switch work {
         case .reply(let reply):
             respond(reply, context)
-        case .keys(let plan, let database) where plan.steps.count > 1 && !plan.isRead:
-            var command = AtomicCommand(plan, database: database)
-            command.runWithoutLocks = { [server] in await server.runner(database).runWithoutLocks(plan) }
-            perform(.atomic(command), context)
-        case .keys(let plan, let database):
-            performPlan(plan, in: database, context)
-        case .atomic(let command):
-            // A script can use keys that it has not declared.
-            let usesUnknownKeys = command.runsScript && command.keys.isEmpty
-            let access: ReplyQueue.Access = usesUnknownKeys ? .all : .init(command.keys, isWrite: !command.isReadOnly)
-            guard queue.mayStart(access) else {
-                blocked = (work, access)
-                return
-            }
-            start(access, context) { [server] in await AtomicRunner.run(command, on: server) }
-        case .task(let scope, let body):
-            let access = ReplyQueue.Access(scope)
-            guard queue.mayStart(access) else {
-                blocked = (work, access)
-                return
-            }
-            start(access, context, body)
-        case .transaction(let transaction):
-            performTransaction(transaction, context)
+            return
         case .close(let reply):
             if let reply {
                 respond(reply, context)
             }
             startDraining(context)
-        }
-    }
-
-    /// Runs a single-key or read-only command. It starts a task only if this process cannot answer at once.
-    private func performPlan(_ plan: KeyPlan, in database: Int, _ context: ChannelHandlerContext) {
-        // Nothing can conflict with the command if the queue is empty, so the keys are not hashed until a task is needed.
-        let access: ReplyQueue.Access = queue.isEmpty ? .nothing : .init(plan, database: database)
-        guard queue.mayStart(access) else {
-            blocked = (.keys(plan, database: database), access)
             return
-        }
-
-        let runner = server.runner(database)
-        // `writeNow` copies the value before its size is known, so it cannot postpone a large one.
-        if queue.isEmpty, server.memory.fits(0) {
-            let isAnswered = runner.writeNow(plan, session.version, to: &output)
-            if isAnswered {
+        case .keys(let plan, let database) where queue.isEmpty:
+            let runner = server.runner(database)
+            // `writeNow` copies the value before its size is known, so it cannot postpone a large one.
+            if server.memory.fits(0), runner.writeNow(plan, session.version, to: &output) {
                 return
             }
+            if let reply = runNow(plan, with: runner) {
+                write(reply, session.version, context)
+                return
+            }
+        case .transaction(let transaction):
+            byteCount += transaction.bytes
+            if transaction.checkpoint != session.checkpoint {
+                rollback = transaction.checkpoint
+            }
+        case .keys, .atomic, .task:
+            break
         }
-        var progress = KeyRunner.Progress()
-        let reply = runner.runNow(plan, &progress)
-        let replyBytes = reply?.byteCount ?? 0
-        let mustPostpone = MemoryShare.isLarge(replyBytes) && plan.isRead && !server.memory.fits(replyBytes)
-        if let reply, !mustPostpone {
-            respond(reply, context)
-            return
-        }
-
-        let keyAccess = queue.isEmpty ? ReplyQueue.Access(plan, database: database) : access
-        let read: RepeatableRead? = plan.isRead ? .plan(plan, database: database) : nil
-        if let read, mustPostpone {
-            let number = register(keyAccess)
-            postpone(PostponedRead(read: read, numbers: [number], commandBytes: parsedBytes, replyBytes: replyBytes))
-        } else if let kind = plan.batchKind {
-            addToBatch(plan.steps[0], kind: kind, database: database, access: keyAccess)
-        } else {
-            start(keyAccess, repeatable: read, context) { [progress] in await runner.run(plan, progress) }
-        }
-    }
-
-    private func performTransaction(_ transaction: Transaction, _ context: ChannelHandlerContext) {
-        let changesSession = transaction.checkpoint != session.checkpoint
-        var access = ReplyQueue.Access.all
-        if !changesSession, let keys = transaction.keys {
-            access = ReplyQueue.Access(keys, isWrite: true)
-        }
-        guard queue.mayStart(access) else {
-            blocked = (.transaction(transaction), access)
-            return
-        }
-
-        if changesSession {
-            rollback = transaction.checkpoint
-        }
-        start(access, context) { [server] in await transaction.run(server) }
+        queue.add(work, session.version, byteCount: byteCount)
     }
 
     private func respond(_ reply: Reply, _ context: ChannelHandlerContext) {
@@ -352,94 +302,89 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
-    /// Marks the parsed command as in flight, and returns its sequence number.
-    private func register(_ access: ReplyQueue.Access) -> Int {
-        inFlightBytes += parsedBytes
-        return queue.start(access, session.version)
+    // MARK: Running commands
+
+    /// Returns the reply to the client's oldest unfinished command if this process has it at once. Otherwise records how to continue.
+    private func runNow(_ plan: KeyPlan, with runner: KeyRunner) -> Reply? {
+        guard !plan.writesSeveralKeys else { return nil }
+        var progress = KeyRunner.Progress()
+        guard let reply = runner.runNow(plan, &progress) else {
+            execution = .attempted(progress)
+            return nil
+        }
+        let replyBytes = reply.byteCount
+        if MemoryShare.isLarge(replyBytes), plan.isRead, !server.memory.fits(replyBytes) {
+            execution = .postponed(replyBytes: replyBytes)
+            return nil
+        }
+        return reply
     }
 
-    private func start(
-        _ access: ReplyQueue.Access,
-        repeatable read: RepeatableRead? = nil,
-        _ context: ChannelHandlerContext,
-        _ body: @escaping @Sendable () async -> Reply
-    ) {
-        let number = register(access)
-        startTask(answering: [number], byteCount: parsedBytes, repeatable: read, context) { [await body()] }
-    }
-
-    private func addToBatch(_ step: KeyStep, kind: CommandBatch.Kind, database: Int, access: ReplyQueue.Access) {
-        let byteCount = parsedBytes
-        let number = register(access)
-
-        if let index = batches.firstIndex(where: { $0.kind == kind && $0.database == database }) {
-            batches[index].append(step, number: number, byteCount: byteCount)
-        } else {
-            var batch = CommandBatch(kind, database: database)
-            batch.append(step, number: number, byteCount: byteCount)
-            batches.append(batch)
+    /// Runs the queued commands until one needs a task or has to wait.
+    private func startQueuedCommands(_ context: ChannelHandlerContext) {
+        while canStartQueuedCommand, let work = queue.firstCommand {
+            if let reply = runQueuedNow(work) {
+                finishFirstCommand(with: reply)
+                countMemory(context)
+            } else if !isPostponed {
+                startTask(for: work, context)
+            }
         }
     }
 
-    private func startBatches(_ context: ChannelHandlerContext) {
-        // Loop until no batch is left. A batch that fails to start can unblock a waiting command, and that command may open a new batch.
-        while let batch = batches.popLast() {
-            let runner = server.runner(batch.database)
-            let read: RepeatableRead? = batch.kind == .read ? .batch(batch) : nil
-            startTask(answering: batch.sequenceNumbers, byteCount: batch.byteCount, repeatable: read, context) { await runner.run(batch) }
+    private func runQueuedNow(_ work: Work) -> Reply? {
+        guard case .notStarted = execution, case .keys(let plan, let database) = work else { return nil }
+        return runNow(plan, with: server.runner(database))
+    }
+
+    private func startTask(for work: Work, _ context: ChannelHandlerContext) {
+        var progress: KeyRunner.Progress?
+        if case .attempted(let attempt) = execution {
+            progress = attempt
+        }
+        execution = .running(reservedBytes: 0)
+
+        if let batch = queue.batch(on: server) {
+            startTask(commandCount: batch.count, context) { [server] in .replies(await batch.run(on: server)) }
+            return
+        }
+        guard let read = work.readPlan else {
+            startTask(context) { [server, progress] in .replies([await work.run(on: server, from: progress)]) }
+            return
+        }
+        startTask(mayPostpone: true, context) { [server, progress] in
+            guard read.steps.count > 1 else {
+                return .replies([await work.run(on: server, from: progress)])
+            }
+            guard let replies = await ReadCharge(to: server.memory).run({ [await work.run(on: server, from: progress)] }) else {
+                // The size of the reply is unknown, so only the turn is enough for it.
+                return .postponed(replyBytes: server.memory.bytesMax + 1)
+            }
+            return .replies(replies)
         }
     }
 
     /// Runs `body` in a task and queues its replies.
-    /// - Parameter numbers: The sequence numbers of the commands that `body` answers, in order.
-    /// - Parameter byteCount: The size of those commands, as added to ``inFlightBytes``.
-    /// - Parameter read: The commands, if their replies may be dropped for lack of memory.
+    /// - Parameter commandCount: The number of commands that `body` tries to answer.
+    /// - Parameter mayPostpone: Whether the command is a read, whose reply may be dropped for lack of memory.
     private func startTask(
-        answering numbers: [Int],
-        byteCount: Int,
-        repeatable read: RepeatableRead?,
+        commandCount: Int = 1,
+        mayPostpone: Bool = false,
         _ context: ChannelHandlerContext,
-        _ body: @escaping @Sendable () async -> [Reply]
+        _ body: @escaping @Sendable () async -> TaskResult
     ) {
         let loop = context.eventLoop
         let bound = NIOLoopBound((self, context), eventLoop: loop)
         let taskID = tasks.start { [memory = server.memory] in
-            func postpone(_ read: RepeatableRead, replyBytes: Int) {
-                loop.execute {
-                    let (handler, context) = bound.value
-                    handler.postpone(PostponedRead(read: read, numbers: numbers, commandBytes: byteCount, replyBytes: replyBytes))
-                    handler.resume(context)
-                }
-            }
-
-            let replies: [Reply]
-            if let read, read.keyCount > 1 {
-                guard let complete = await ReadCharge(to: memory).run(body) else {
-                    // The size of the replies is unknown, so only the turn is enough for them.
-                    postpone(read, replyBytes: memory.bytesMax + 1)
-                    return
-                }
-                replies = complete
-            } else {
-                replies = await body()
-            }
+            var result = await body()
             // Count the replies at once, because many tasks can finish before the event loop gets to them.
-            let replyBytes = replies.reduce(0) { $0 + $1.byteCount }
-            let isLarge = MemoryShare.isLarge(replyBytes)
-            if isLarge, let read {
-                guard memory.addIfFitting(replyBytes) else {
-                    postpone(read, replyBytes: replyBytes)
-                    return
-                }
-            } else if isLarge {
-                memory.add(replyBytes)
-            }
-            loop.execute {
+            let countedBytes = Self.count(&result, in: memory, mayPostpone: mayPostpone)
+            loop.execute { [result] in
                 let (handler, context) = bound.value
-                handler.finish(numbers, with: replies, byteCount: byteCount, context)
-                if isLarge {
+                handler.finishTask(with: result, commandCount: commandCount)
+                if countedBytes > 0 {
                     handler.countMemory(context)
-                    memory.release(replyBytes)
+                    memory.release(countedBytes)
                 }
                 handler.resume(context)
             }
@@ -448,54 +393,78 @@ final class RedisHandler: ChannelInboundHandler {
 
         // The task did not start, so its commands must be answered here.
         let refusal = Reply.error("TRYAGAIN the server is overloaded or stopping")
-        finish(numbers, with: numbers.map { _ in refusal }, byteCount: byteCount, context)
+        finishTask(with: .replies([Reply](repeating: refusal, count: commandCount)), commandCount: commandCount)
     }
 
-    /// Queues the replies of a task, and starts the blocked command if it no longer conflicts.
-    private func finish(_ numbers: [Int], with replies: [Reply], byteCount: Int, _ context: ChannelHandlerContext) {
-        inFlightBytes -= byteCount
-        if numbers.first == repeatedRead?.firstNumber {
-            repeatedRead = nil
+    /// Adds large replies to the memory, or drops them if they may be postponed and do not fit. Returns the number of bytes added.
+    private static func count(_ result: inout TaskResult, in memory: ClientMemory, mayPostpone: Bool) -> Int {
+        guard case .replies(let replies) = result else { return 0 }
+        let replyBytes = replies.reduce(0) { $0 + $1.byteCount }
+        guard MemoryShare.isLarge(replyBytes) else { return 0 }
+        guard mayPostpone else {
+            memory.add(replyBytes)
+            return replyBytes
         }
-        // If `rollback` is set, the only reply is that of `EXEC`. A null list means that a watched key has changed.
-        if let checkpoint = rollback.take() {
-            let hasFailed = replies[0].isError || replies[0] == .nullList
-            if hasFailed {
-                session.restore(checkpoint, server)
+        guard memory.addIfFitting(replyBytes) else {
+            result = .postponed(replyBytes: replyBytes)
+            return 0
+        }
+        return replyBytes
+    }
+
+    private func finishTask(with result: TaskResult, commandCount: Int) {
+        switch result {
+        case .postponed(let replyBytes):
+            execution = .postponed(replyBytes: replyBytes)
+        case .replies(let replies):
+            execution = .notStarted
+            for reply in replies {
+                finishFirstCommand(with: reply)
+            }
+            if replies.count < commandCount {
+                queue.unbatch(commandCount - replies.count)
             }
         }
+    }
 
-        for (number, reply) in zip(numbers, replies) {
-            window.adjust(forReplyBytes: reply.byteCount)
-            queue.finish(number, reply)
+    private func finishFirstCommand(with reply: Reply) {
+        window.adjust(forReplyBytes: reply.byteCount)
+        queue.finishFirst(with: reply)
+
+        // If `rollback` is set, the last command is `EXEC`. A null list means that a watched key has changed.
+        guard queue.firstCommand == nil, let checkpoint = rollback.take() else { return }
+        if reply.isError || reply == .nullList {
+            session.restore(checkpoint, server)
         }
-
-        guard phase != .closed, let (work, access) = blocked, queue.mayStart(access) else { return }
-        blocked = nil
-        dispatch(work, context)
     }
 
     /// Continues after a task or a write has ended, or after memory has become available.
     private func resume(_ context: ChannelHandlerContext) {
-        if phase == .closed {
-            countMemory(context)
-        } else {
+        guard phase == .closed else {
             processPending(context)
+            return
         }
+        startQueuedCommands(context)
+        queue.removeReplies()
+        // Do not make other clients wait for memory on behalf of one that has disconnected.
+        if isPostponed {
+            queue = CommandQueue()
+            execution = .notStarted
+        }
+        countMemory(context)
     }
 
     // MARK: Sending
 
     private func flush(_ context: ChannelHandlerContext) {
-        while isWritable, let (reply, version) = queue.next() {
+        while isWritable, let (reply, version) = queue.nextReply() {
             write(reply, version, context)
             if output.buffer.readableBytes >= Self.flushThreshold {
                 send(context)
             }
         }
         send(context)
-        let isIdle = queue.isEmpty && blocked == nil
-        if phase == .draining, isIdle {
+        if phase == .draining, queue.isEmpty {
             close(context)
         }
     }
@@ -546,7 +515,7 @@ final class RedisHandler: ChannelInboundHandler {
         output.buffer = bytes
     }
 
-    /// Stops accepting commands, and closes the connection once the commands in flight have been answered.
+    /// Stops accepting commands, and closes the connection once the queued commands have been answered.
     private func startDraining(_ context: ChannelHandlerContext) {
         guard phase == .open else { return }
         phase = .draining
@@ -574,8 +543,9 @@ final class RedisHandler: ChannelInboundHandler {
 
     /// The memory that is freed without further input from the client.
     private var pendingBytes: Int {
-        let replyBytes = (repeatedRead?.replyBytes ?? 0) + queue.waitingBytes + unsentBytes
-        return parsedBytes + inFlightBytes + replyBytes
+        let queuedBytes = queue.commandBytes + queue.replyBytes + unsentBytes
+        guard case .running(let reservedBytes) = execution else { return queuedBytes }
+        return queuedBytes + reservedBytes
     }
 
     /// The memory that is freed only once the client has sent the rest of a command or transaction.
@@ -609,7 +579,7 @@ final class RedisHandler: ChannelInboundHandler {
         let bytes = pendingBytes + incompleteBytes
         memory.update(to: bytes)
         guard memory.isInLine else { return }
-        if MemoryShare.isLarge(bytes) || !postponed.isEmpty {
+        if MemoryShare.isLarge(bytes) || isPostponed {
             startTurnTimerIfNeeded(context)
             return
         }
@@ -617,25 +587,12 @@ final class RedisHandler: ChannelInboundHandler {
         turnTimer.take()?.cancel()
     }
 
-    private func postpone(_ read: PostponedRead) {
-        guard phase != .closed else {
-            inFlightBytes -= read.commandBytes
-            return
-        }
-        let index = postponed.firstIndex { $0.numbers[0] > read.numbers[0] } ?? postponed.endIndex
-        postponed.insert(read, at: index)
-    }
-
-    /// Runs the postponed reads one at a time. The loop continues only if a task fails to start.
-    private func repeatPostponedReads(_ context: ChannelHandlerContext) {
-        while let next = postponed.first, repeatedRead == nil, isWritable, requestMemory(next.replyBytes, context) {
-            postponed.removeFirst()
-            repeatedRead = (next.numbers[0], next.replyBytes)
-            countMemory(context)
-            startTask(answering: next.numbers, byteCount: next.commandBytes, repeatable: nil, context) { [server, read = next.read] in
-                await read.run(on: server)
-            }
-        }
+    private func repeatPostponedRead(_ context: ChannelHandlerContext) {
+        guard case .postponed(let replyBytes) = execution, let work = queue.firstCommand else { return }
+        guard isWritable, requestMemory(replyBytes, context) else { return }
+        execution = .running(reservedBytes: replyBytes)
+        countMemory(context)
+        startTask(context) { [server] in .replies([await work.run(on: server, from: nil)]) }
     }
 
     private func startTurnTimerIfNeeded(_ context: ChannelHandlerContext) {

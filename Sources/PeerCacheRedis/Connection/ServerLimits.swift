@@ -11,6 +11,8 @@ struct ServerLimits: Sendable {
     var valueLimitMessage = "the limit is 6291456"
     /// The maximum total size of the values in one reply.
     var replyBytesMax = 64 << 20
+    /// The maximum total size of the values that a ``CommandBatch`` reads under locks, and of the replies to a ``WriteBatch``.
+    let batchBytesMax = 1 << 20
     /// The limit of the ``ClientMemory``.
     var clientBytesMax = 8 << 20
     /// How long a client that has the turn in the ``ClientMemory`` may neither send nor read while other clients wait.
@@ -28,6 +30,13 @@ struct ServerLimits: Sendable {
         let earliestDeadline = ClusterClock.monotonicNow + Self.lockAttemptTime
         let timeForKeys = Self.lockTimeoutPerKey * keyCount
         return max(regularDeadline, earliestDeadline) + timeForKeys
+    }
+
+    /// Returns the monotonic time at which a ``CommandBatch`` stops waiting for its key locks. The time is short, because a batch that
+    /// waits for a stalled owner blocks the keys that it has locked at other owners, and its commands can also run without locks.
+    func batchLockDeadline(keyCount: Int) -> MonotonicTime {
+        let timeForKeys = Self.lockTimeoutPerKey * keyCount
+        return ClusterClock.monotonicNow + Self.lockAttemptTime + timeForKeys
     }
 
     /// Returns these limits, with the value size limit lowered to `bytesMax`. A key's owner may have a lower limit than this peer.

@@ -1,5 +1,7 @@
+internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// Adapts the locks on a cache's keys for the Redis commands, by translating expiries with the database's ``ExpiryPolicy``.
 struct CacheLocks: KeyLocks {
@@ -16,6 +18,13 @@ struct CacheLocks: KeyLocks {
 
     func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
         try await keys.writeIfLocked(translate(change, of: key), to: key, isOverwrite: isOverwrite)
+    }
+
+    func overwriteTogether(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [[UInt8]] {
+        let stored = expiry.stored(ttl)
+        // These values need a tag (see `ExpiryPolicy`), which a batch cannot carry.
+        guard stored.tags.isEmpty else { return values.map(\.key) }
+        return await keys.overwriteTogether(values, ttl: stored.ttl)
     }
 
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws {

@@ -54,27 +54,6 @@ final class CacheStore: KeyStore {
         try await cache.excludingTransactions(on: values.map(\.key)) { try await cache.setMany(values, ttl: expiry.stored(nil).ttl) }
     }
 
-    func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
-        let stored = expiry.stored(ttl)
-        if stored.tags.isEmpty {
-            do {
-                return try await cache.excludingTransactions(on: values.map(\.key)) { await cache.setEach(values, ttl: stored.ttl) }
-            } catch {
-                return values.map { _ in error }
-            }
-        }
-        // These values need a tag (see `ExpiryPolicy`). A batch cannot carry tags, so write the values one at a time.
-        var errors = [(any Error)?](repeating: nil, count: values.count)
-        for (index, (key, value)) in values.enumerated() {
-            do {
-                try await set(key, value, ttl: ttl)
-            } catch {
-                errors[index] = error
-            }
-        }
-        return errors
-    }
-
     func removeAll() async throws {
         try await cache.removeAll()
     }
@@ -145,6 +124,8 @@ final class CacheStore: KeyStore {
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         cache.getNow(key, body)
     }
+
+    var writesSynchronously: Bool { cache.writesSynchronously }
 
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         let (ttl, tags) = expiry.stored(ttl)

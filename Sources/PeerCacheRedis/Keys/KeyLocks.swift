@@ -1,3 +1,4 @@
+internal import NIOCore
 internal import PeerCacheCore
 
 /// The state of a key at the time it was locked.
@@ -18,6 +19,9 @@ protocol KeyLocks: Sendable {
     /// - Parameter isOverwrite: Whether a plain `SET` replaced the value. If so, other regions invalidate the key.
     /// - Returns: False if the lock was lost, in which case the caller must use ``writeWithoutLock(_:to:)``.
     func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool
+    /// Writes as many values as it can with one request per owner, and releases their locks.
+    /// - Returns: The other keys, for which the caller must use ``writeIfLocked(_:to:isOverwrite:)``.
+    func overwriteTogether(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [[UInt8]]
     /// Writes a key whose lock was lost, and throws if the key has changed since it was locked.
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
     /// Counts each key as a hit or a miss in the cache's statistics.

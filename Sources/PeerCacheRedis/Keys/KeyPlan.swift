@@ -37,6 +37,7 @@ struct KeyPlan: Sendable {
     }
 
     var isRead: Bool { steps.allSatisfy(\.operation.isRead) }
+    var writesSeveralKeys: Bool { steps.count > 1 && !isRead }
 
     func combine(_ replies: [Reply]) -> Reply {
         // If a step failed, reply with just that error, because clients would mistake an error inside a list for a value.

@@ -4,10 +4,11 @@ internal import PeerCacheTransport
 
 /// Runs read-only commands on several keys, such as `MGET`, which must not see only a part of a multi-key write.
 extension KeyRunner {
+    var skipsUnlockedRead: Bool { store.isStrict && !store.hasLoader }
+
     /// Reads several keys as one consistent snapshot. The keys are first read without locks. If any key was written during that read, all
     /// keys are locked and read again. A strict cache always needs the locks, and uses the first read only to load missing keys.
     func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
-        let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNow
         let failedReadsBefore = store.failedReads
         let replies: [Reply]
@@ -28,7 +29,12 @@ extension KeyRunner {
 
         do {
             let unlockedReplies = skipsUnlockedRead ? nil : replies
-            let lockedReplies = try await readLocked(plan, since: lockStart, unlockedReplies: unlockedReplies)
+            let lockedReplies = try await readLocked(
+                plan,
+                until: limits.lockDeadline(keyCount: Set(keys(of: plan)).count, since: lockStart),
+                valueBytesMax: limits.replyBytesMax,
+                unlockedReplies: unlockedReplies
+            )
             // If an owner does not support locks, the first read is the only result.
             guard let lockedReplies else { return reply }
             return plan.combine(lockedReplies)
@@ -43,11 +49,11 @@ extension KeyRunner {
 
     /// Reads a plan's keys under locks. Returns nil if an owner does not support locks.
     /// - Parameter unlockedReplies: The replies of the first read, or nil if that read was skipped.
-    private func readLocked(_ plan: KeyPlan, since start: MonotonicTime, unlockedReplies: [Reply]?) async throws -> [Reply]? {
+    func readLocked(_ plan: KeyPlan, until deadline: MonotonicTime, valueBytesMax: Int, unlockedReplies: [Reply]?) async throws -> [Reply]?
+    {
         let keys = Array(Set(keys(of: plan)))
-        let deadline = limits.lockDeadline(keyCount: keys.count, since: start)
         let locks = try await LockedKeys.retrying {
-            try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
+            try await store.lock(keys, .read, valueBytesMax: valueBytesMax, until: deadline)
         }
         guard let locks else { return nil }
         // Locking has already read the values, so the locks are no longer needed.

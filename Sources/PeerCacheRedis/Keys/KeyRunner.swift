@@ -226,7 +226,7 @@ struct KeyRunner: Sendable {
     }
 
     /// Groups the pending steps by key, in the order in which the keys first appear.
-    private static func groupByKey(_ pending: [Int], of steps: [KeyStep]) -> [[Int]] {
+    static func groupByKey(_ pending: [Int], of steps: [KeyStep]) -> [[Int]] {
         var groupIndices: [[UInt8]: Int] = [:]
         var groups: [[Int]] = []
         for index in pending {

@@ -14,8 +14,6 @@ protocol KeyStore: Sendable {
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws
     /// Writes the values with one request per owner. If a write fails, this throws the first error, but other writes may have succeeded.
     func setMany(_ values: [(key: [UInt8], value: ByteBuffer)]) async throws
-    /// Like `setMany`, but the keys must be distinct and each write succeeds or fails independently. Returns each write's error, in order.
-    func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?]
     func removeAll() async throws
     /// Calls `decide` with the current value and applies the change that it returns. Calls it again if the value changed in the meantime.
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result
@@ -58,6 +56,8 @@ protocol KeyStore: Sendable {
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool?
     /// Like ``areUnchanged(_:since:)``, but asks no other peer. A result of false is inconclusive, so the caller must then use that method.
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool
+    /// Whether ``setNow(_:_:ttl:)`` and ``changeNow(_:_:)`` normally succeed for every key.
+    var writesSynchronously: Bool { get }
     /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
     /// Applies the change locally if possible. If this returns nil, nothing changed and the caller must use ``change(_:_:)``.

@@ -162,7 +162,7 @@ extension RequestKind {
             true
         case .set, .remove, .writeMany, .removeOlder, .compareAndSet, .clear, .removeTags:
             true
-        case .lock, .unlock, .validate, .takeFromRateLimit:
+        case .lock, .unlock, .validate, .writeManyLocked, .takeFromRateLimit:
             true
         case .announceCaches, .retireCache, .compareEverywhere, .invalidateFromRegion, .invalidateBuckets:
             true

@@ -49,7 +49,8 @@ package enum Request: Sendable {
     ///   the owner rejects every write that began at or before this time.
     case write(start: Stamp, fence: Stamp, usesNear: Bool)
     /// Writes the ``WirePairs`` of the body. Returns `writtenMany`.
-    case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool)
+    /// - Parameter lockToken: The token of a transaction. Only the keys that it has locked are written, which releases their locks.
+    case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool, lockToken: UInt64? = nil)
     /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that the key's previous owner acknowledged.
     /// Returns `written`.
     case removeOlder(than: Stamp)

@@ -28,13 +28,14 @@ extension Request {
                 .listKeys(placement: wire.placement)
             case .set, .remove:
                 .write(start: wire.stamp, fence: wire.fence, usesNear: usesNear)
-            case .writeMany:
+            case .writeMany, .writeManyLocked:
                 .writeMany(
                     start: wire.stamp,
                     fence: wire.fence,
                     ttl: wire.ttlDuration,
                     jitter: wire.jitter,
-                    isRemoval: wire.has(.tombstone)
+                    isRemoval: wire.has(.tombstone),
+                    lockToken: wire.kind == .writeManyLocked ? wire.updateLock : nil
                 )
             case .removeOlder:
                 .removeOlder(than: wire.stamp)

@@ -127,8 +127,12 @@ extension Request {
             wire.stamp = start
             wire.fence = fence
             wire.set(.usesNear, if: usesNear && !isRemoval)
-        case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
+        case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval, let lockToken):
             wire.kind = .writeMany
+            if let lockToken {
+                wire.kind = .writeManyLocked
+                wire.updateLock = lockToken
+            }
             wire.stamp = start
             wire.fence = fence
             wire.ttlDuration = ttl

@@ -64,7 +64,7 @@ extension Response {
             return .values(value, nearNumber: wire.nearNumber)
         case .set, .remove, .removeOlder, .compareAndSet:
             return .written(wire.stamp, nearNumber: wire.nearNumber, hasLaggingReader: wire.hasLaggingReader)
-        case .writeMany:
+        case .writeMany, .writeManyLocked:
             return .writtenMany(skipped: value, firstStamp: wire.stamp)
         case .readForUpdate:
             let found = FoundValue(value, describedBy: wire)

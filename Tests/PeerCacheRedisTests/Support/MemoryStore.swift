@@ -20,6 +20,8 @@ final class MemoryStore: KeyStore {
     private static let broken = Array("broken".utf8)
     /// Locking this key takes 50 ms, and so does validating it.
     private static let contended = Array("contended".utf8)
+    /// Locking this key fails, as if its owner had stalled.
+    private static let unlockable = Array("unlockable".utf8)
     /// The owner's size limit for values. A change that stores a larger value fails. Tests lower this limit to simulate an owner that is
     /// stricter than the peer with the Redis port.
     let valueBytesMax = Atomic(Int.max)
@@ -27,6 +29,7 @@ final class MemoryStore: KeyStore {
     let hasLoader = false
     /// Whether the store answers synchronously, as it would if the local peer owned the keys.
     let isOwner: Bool
+    var writesSynchronously: Bool { isOwner }
 
     /// Set this to false to simulate an owner whose PeerCache version does not support key locks.
     let supportsLocks: Bool
@@ -75,19 +78,6 @@ final class MemoryStore: KeyStore {
         for (key, value) in values {
             try await set(key, value, ttl: nil)
         }
-    }
-
-    func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
-        var errors: [(any Error)?] = []
-        for (key, value) in values {
-            do {
-                try await set(key, value, ttl: ttl)
-                errors.append(nil)
-            } catch {
-                errors.append(error)
-            }
-        }
-        return errors
     }
 
     func removeAll() async throws {
@@ -166,6 +156,9 @@ final class MemoryStore: KeyStore {
         if keys.contains(Self.contended) {
             try await Task.sleep(for: .milliseconds(50))
         }
+        if keys.contains(Self.unlockable) {
+            throw PeerCacheError(.overloaded, "the key's owner is unavailable")
+        }
         return supportsLocks ? Snapshot(store: self, values: values.withLock { $0 }) : nil
     }
 
@@ -183,8 +176,15 @@ final class MemoryStore: KeyStore {
             if key.starts(with: "lost".utf8) {
                 return false
             }
+            if key == MemoryStore.broken {
+                throw Failure()
+            }
             try await store.change(key) { _ in (change, ()) }
             return true
+        }
+
+        func overwriteTogether(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [[UInt8]] {
+            values.map(\.key)
         }
 
         func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws {
