@@ -225,7 +225,7 @@ let testTargets: [Target] = [
     ),
     tests(of: "PeerCacheCoordination", "PeerCacheTestSupport", metricsTestKit),
     tests(of: "PeerCacheTesting", "PeerCacheTestSupport"),
-    tests(of: "PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")),
+    tests(of: "PeerCacheRedis", "PeerCacheTesting", "PeerCacheTestSupport", nio("NIOEmbedded")),
     tests(of: "PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTestSupport", nio("NIOEmbedded"), nio("NIOPosix")),
     .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node", "PeerCacheTestTraits"]),
     // Runs the samples of the manual, except those that use Hummingbird.

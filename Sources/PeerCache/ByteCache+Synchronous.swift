@@ -45,6 +45,12 @@ extension ByteCache {
         return isCached
     }
 
+    /// Whether this peer is alone, and can normally write every key synchronously.
+    package var writesSynchronously: Bool {
+        guard let routing = synchronousCache(writing: [])?.cluster.routing else { return false }
+        return routing.myIndex != nil && routing.placement.members.count == 1
+    }
+
     /// Stores a value. If the write cannot be synchronous, changes nothing and returns false. Use ``set(_:_:ttl:)`` in that case.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(writing: key), value.readableBytes <= untyped.cluster.valueBytesMax else { return false }

@@ -232,24 +232,6 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// Stores values like ``setMany(_:ttl:)``, but one failed write does not affect the others. The keys must be distinct.
-    /// - Returns: The error for each value, in order, or nil if the value was stored.
-    package func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
-        do {
-            return try await measured(.set) { untyped in
-                let start = ClusterClock.monotonicNow
-                for (key, _) in values {
-                    try await untyped.preconditions.prepare(key)
-                }
-                let pairs = values.map { BatchWriter.Pair(key: untyped.descriptor.key($0.key), value: $0.value) }
-                let errors = await untyped.batchWriter.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start)
-                return errors.map { error in error.map(PeerCacheError.converting) }
-            }
-        } catch {
-            return values.map { _ in error }
-        }
-    }
-
     /// Updates a key atomically at its owner, without loading it. Strict caches do not support this.
     /// - Parameters:
     ///   - assumed: The value that the key probably has. If that is right, the update takes one request instead of two.

@@ -21,7 +21,7 @@ extension OwnerServer {
         let hashes = keys.map { cache.secret.hash($0) }
         statistics.counters.add(.served, UInt64(keys.count))
 
-        var items = BatchItems(count: keys.count, withTags: usesNear)
+        var items = BatchItems(hashes: hashes, subscribers: subscribers, withTags: usesNear)
         var missing: [MissingKey] = []
         var moving: [MissingKey] = []
         for (index, bytes) in keys.enumerated() {
