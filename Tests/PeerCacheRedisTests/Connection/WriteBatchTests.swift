@@ -30,7 +30,8 @@ import Testing
         try await withClient { client in
             let commands = (0..<100).flatMap { ["INCR n\($0)", "GET n\($0)", "HSET h\($0) f 1", "EXPIRE h\($0) 9"] }
             let expected = (0..<100).flatMap { _ -> [Reply] in [.integer(1), .string("1"), .integer(1), .integer(1)] }
-            #expect(try await pipeline(commands, with: client) == expected)
+            let replies = try await pipeline(commands, with: client)
+            #expect(replies == expected)
         }
         let lockCount = store.lockRequests.withLock { $0.count }
         #expect(lockCount > 0)
