@@ -202,6 +202,10 @@ struct LeaseVoters: Sendable {
         let inherited = phase == .starting ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             voter.isLost = view.member(peer)?.cause == .silent
+            // Another group can report a voter's death while its last vote is still valid. This peer would then take over its slots.
+            if voter.isLost {
+                voter.renewedAt = .distantPast
+            }
         }
         removeDepartedMembers(findsSilentAddress: findsSilentAddress, now: now)
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
@@ -244,9 +248,8 @@ struct LeaseVoters: Sendable {
     private mutating func removeDepartedMembers(findsSilentAddress: Bool, now: MonotonicTime) {
         let departed = members.filter { peer, _ in peer != me && !isPlaced(peer) }
         guard !departed.isEmpty else { return }
-        // A voter that does not serve still counts the lost members, and could form another majority with them. A lost voter's
-        // own last vote must not count either, because another group can report its death while that vote is still valid.
-        let servingMajorityRenewedAt = majorityTime { $0.isServing && !$0.isLost ? $0.renewedAt : .distantPast }
+        // A voter that does not serve still counts the lost members, and could form another majority with them.
+        let servingMajorityRenewedAt = majorityTime { $0.isServing ? $0.renewedAt : .distantPast }
         let removesLost = phase == .starting || (phase == .serving && now < servingMajorityRenewedAt + duration)
         let removesEnded = phase != .lapsed || (lostCount == 0 && !findsSilentAddress && haveAllMissingMembersEnded(now: now))
         for (peer, voter) in departed where voter.isLost ? removesLost : removesEnded {

@@ -212,12 +212,12 @@ import PeerCacheTestTraits
         #expect(lease.status == .lapsed)
     }
 
-    @Test func lostMemberDoesNotVoteForItsOwnRemoval() {
+    @Test func lastVoteOfALostMemberDoesNotCount() {
         var lease = joined(2, of: 2)
         renew(&lease, by: [1], during: 1...5)
         lease.update(view(2, departed: [1]), now: Self.second(6))
-        renew(&lease, by: [], during: 7...10)
         #expect(lease.status == .lapsed)
+        #expect(lease.voters == [id(1)])
     }
 
     @Test(arguments: [nil, DeathCause.crashed, .replaced]) func membersThatAreKnownToBeGoneDoNotCount(cause: DeathCause?) {
