@@ -54,6 +54,10 @@ extension CacheDescriptor {
         try? store.setRetention(retention(in: store), of: index)
     }
 
+    /// Session stores, claims and singletons have secret keys. That option is not announced, but a peer that only hosts a session store
+    /// recognizes it as the only cache that has read leases and no types.
+    private var holdsLoginsOrClaims: Bool { keysAreSecret || (usesReadLeases && hasNoTypes) }
+
     private func retention(in store: ByteStore) -> Retention {
         if isReloadable {
             return .reloadable
@@ -61,8 +65,7 @@ extension CacheDescriptor {
         switch kind {
         case .cacheOnly where !hasBackingStore:
             guard failsClosed else { return .keptUnlessLoaded }
-            // Session stores, claims and singletons have secret keys.
-            return keysAreSecret ? .preferred : .kept
+            return holdsLoginsOrClaims ? .preferred : .kept
         // Only rate limiters are such caches. If other caches could evict their counts, a client could reset its limit.
         case .bestEffort where store.hasQuota(index):
             return .selfEvicting
