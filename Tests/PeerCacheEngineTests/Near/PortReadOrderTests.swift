@@ -157,8 +157,14 @@ import Testing
         try await withCluster(of: 3) { peers in
             let database = try await Database(peers, copies: copies)
             try await Change.set.apply(to: database.key, in: database.owner)
+            try await ClusterClock.sleep(for: .milliseconds(500))
             try await eventually("the replica reads its copy") { database.readsOwnCopy(database.replica) }
-            #expect(database.readsOwnCopy(database.owner))
+
+            // Reporting a read of the old copy causes one more invalidation, which only the next read at the owner asks to be acknowledged.
+            let value = try await Read.single.value(of: database.key, in: database.owner)
+            #expect(value == Change.set.result)
+            let isSettled = database.readsOwnCopy(database.owner)
+            #expect(isSettled)
         }
     }
 
