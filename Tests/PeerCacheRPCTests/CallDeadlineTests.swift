@@ -253,7 +253,8 @@ import PeerCacheTestTraits
             Task { Self.changePlacement(at: peer) }
             return true
         } _: { _, cache, owner in
-            try await expectError(call == .set ? .indeterminate : .peerUnreachable) { try await call.run(on: cache) }
+            // The owner still answers probes, like one that has queued the update behind others.
+            try await expectError(call == .set ? .indeterminate : .overloaded) { try await call.run(on: cache) }
             try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
             #expect(owner.count(of: call.request) == 1, "the first request used up the deadline")
         }

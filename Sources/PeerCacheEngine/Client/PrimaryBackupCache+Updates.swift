@@ -12,6 +12,7 @@ extension PrimaryBackupCache {
             throw cache.updateUnsupportedError
         }
         var wantsLock = false
+        var lastRefusal: (any Error)?
         // With a tier, the owner's read may find that its own value is outdated.
         var assumed = cache.hasBackingStore ? nil : assumed
         return try await router.run(.update, key.hash, hasFallback: policy.hasFallback) {
@@ -27,11 +28,24 @@ extension PrimaryBackupCache {
             } else if let written = try await update(key, assuming: assumed.take(), at: owner, routing, deadline, waiting: policy, decide) {
                 attempt = written
             } else {
-                attempt = try await update(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, waiting: policy, decide)
+                attempt = try await update(
+                    key,
+                    at: owner,
+                    routing,
+                    deadline,
+                    wantsUpdateLock: wantsLock,
+                    after: lastRefusal,
+                    waiting: policy,
+                    decide
+                )
             }
             // After losing a conflict, take the update lock, so that other callers cannot keep winning.
             if case .failed(.conflict, _) = attempt {
                 wantsLock = true
+            }
+            lastRefusal = nil
+            if case .failed(.refused, let error) = attempt {
+                lastRefusal = error
             }
             return attempt
         }
@@ -90,12 +104,14 @@ extension PrimaryBackupCache {
         return try await write(change, to: key, at: owner, routing, deadline, waiting: policy, returning: result)
     }
 
+    /// - Parameter refusal: The error of the previous attempt, if an owner has refused it. It explains a timeout better than a queue does.
     private func update<Result>(
         _ key: HashedKey,
         at owner: PeerID,
         _ routing: Routing,
         _ deadline: Deadline,
         wantsUpdateLock: Bool,
+        after refusal: (any Error)?,
         waiting policy: WaitPolicy,
         _ decide: (FoundValue?) throws -> (UpdateAction, Result)
     ) async throws -> KeyRouter.Attempt<Result> {
@@ -114,7 +130,7 @@ extension PrimaryBackupCache {
             return refusedWrite(Refusal(by: owner, reason: reason), under: placement, routing)
         // The owner holds the request while other callers have the key's lock, and answers probes meanwhile.
         case .unanswered(.timedOut) where !policy.hasFallback && cluster.health[owner].isAnswering:
-            return .failed(.conflict, busyKeyError(at: owner))
+            return .failed(.conflict, refusal ?? busyKeyError(at: owner))
         case let response:
             return try unanswered(response, by: owner, mayHaveWritten: false)
         }
