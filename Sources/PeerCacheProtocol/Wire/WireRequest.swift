@@ -70,7 +70,7 @@ extension WireRequest {
         set { placement = newValue }
     }
 
-    /// In a `lock` or `unlock` request, the ID of the transaction.
+    /// In a `lock`, `unlock` or `writeManyLocked` request, the ID of the transaction.
     package var transaction: UInt64 {
         get { placement }
         set { placement = newValue }

@@ -50,6 +50,7 @@ package enum Request: Sendable {
     case write(start: Stamp, fence: Stamp, usesNear: Bool)
     /// Writes the ``WirePairs`` of the body. Returns `writtenMany`.
     /// - Parameter lockToken: The token of a transaction. Only the keys that it has locked are written, which releases their locks.
+    ///   No jitter is applied to them.
     case writeMany(start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool, lockToken: UInt64? = nil)
     /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that the key's previous owner acknowledged.
     /// Returns `written`.

@@ -33,9 +33,9 @@ extension Request {
                     start: wire.stamp,
                     fence: wire.fence,
                     ttl: wire.ttlDuration,
-                    jitter: wire.jitter,
+                    jitter: wire.kind == .writeManyLocked ? .none : wire.jitter,
                     isRemoval: wire.has(.tombstone),
-                    lockToken: wire.kind == .writeManyLocked ? wire.updateLock : nil
+                    lockToken: wire.kind == .writeManyLocked ? wire.transaction : nil
                 )
             case .removeOlder:
                 .removeOlder(than: wire.stamp)

@@ -128,15 +128,17 @@ extension Request {
             wire.fence = fence
             wire.set(.usesNear, if: usesNear && !isRemoval)
         case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval, let lockToken):
-            wire.kind = .writeMany
+            // The token and the jitter share a field.
             if let lockToken {
                 wire.kind = .writeManyLocked
-                wire.updateLock = lockToken
+                wire.transaction = lockToken
+            } else {
+                wire.kind = .writeMany
+                wire.jitter = jitter
             }
             wire.stamp = start
             wire.fence = fence
             wire.ttlDuration = ttl
-            wire.jitter = jitter
             wire.set(.tombstone, if: isRemoval)
         case .removeOlder(let stamp):
             wire.kind = .removeOlder
