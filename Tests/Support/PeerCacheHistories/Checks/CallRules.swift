@@ -44,7 +44,7 @@ package enum CallRules {
 
     private static func failsWithoutCause(_ call: Call, in history: History) -> Bool {
         switch call.outcome {
-        case .succeeded, .databaseFailed, .unfinished:
+        case .succeeded, .databaseFailed, .refusedAsExpected, .unfinished:
             false
         case .failed:
             history.isUndisturbed(call) && (!call.mayLackQuorum || history.isSteady(from: call.start, to: call.end))

@@ -55,6 +55,8 @@ package struct Call: Sendable, CustomStringConvertible {
         case failed(PeerCacheError.Code)
         /// The simulated database failed, as it sometimes does on purpose.
         case databaseFailed
+        /// The workload has filled the store on purpose, and the write was refused.
+        case refusedAsExpected
         /// The call threw an error that the library does not document.
         case threw(String)
         /// The call is still running, or its process was killed.

@@ -73,6 +73,8 @@ final class Recorder: Sendable {
         switch error {
         case is DatabaseFailure:
             .databaseFailed
+        case is Flood.ExpectedRefusal:
+            .refusedAsExpected
         case let error as PeerCacheError:
             error.code == .loadFailed ? .databaseFailed : .failed(error.code)
         default:

@@ -10,6 +10,9 @@ final class Flood: Workload {
         case writtenValues
     }
 
+    /// The flood has filled its part of the store.
+    struct ExpectedRefusal: Error {}
+
     private static let valueBytes = 4_000
     private static let valuesPerCall = 8
     /// Enough calls to fill the stores of the largest cluster.
@@ -52,7 +55,7 @@ final class Flood: Workload {
             do {
                 try await cache.setMany(values)
             } catch let error as PeerCacheError where error.code == .storeFull && kind == .writtenValues {
-                // The flood has filled its part of the store.
+                throw ExpectedRefusal()
             }
         }
     }
