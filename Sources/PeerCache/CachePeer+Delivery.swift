@@ -13,7 +13,7 @@ extension CachePeer {
         return pendingCount + (tier?.strandedInvalidationCount ?? 0)
     }
 
-    /// Whether this member has acknowledged its own invalidations, because it has found none of the others that it was told to look for.
+    /// Whether this member has invalidated values without having discovered another member, although discovery is configured.
     var hasInvalidatedAlone: Bool {
         if case .none = configuration.discovery.kind {
             return false
@@ -25,7 +25,7 @@ extension CachePeer {
     private var hasUndeliveredInvalidations: Bool { !engine.pendingRemovals.isIdle && !isDevelopmentClusterAbsent }
 
     /// Whether this observer has no server in development mode, as when a developer runs a migration first. Nothing is cached then.
-    /// In production, a stopped cluster cannot be told from an unreachable one.
+    /// In production, a stopped cluster is indistinguishable from an unreachable one.
     private var isDevelopmentClusterAbsent: Bool {
         guard cluster.isObserver, configuration.isInDevelopmentMode, configuration.tier == nil else { return false }
         guard let view = cluster.routing.view else { return false }

@@ -13,7 +13,7 @@ extension ByteStore {
         Self.unchargedCacheCount + shared.budget.pointee.limit / 2 / Self.overheadBytesPerCache
     }
 
-    /// Reserves the overhead of a cache and of all that were registered before it, unless that has been done. This may evict values.
+    /// Reserves any missing overhead for this cache and all earlier caches. This may evict values.
     package func reserveOverhead(of cache: CacheIndex) throws(StoreError) {
         let cacheCount = Int(cache.value) + 1
         guard cacheCount <= cacheCountMax else {

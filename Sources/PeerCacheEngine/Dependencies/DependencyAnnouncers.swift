@@ -1,7 +1,7 @@
 /// Remembers which processes have announced each dependency as their own.
 ///
-/// A peer that joins learns a dependency only from those who still announce it. Once the last of them is gone, its writes would miss the
-/// values that were built through that dependency, so the ``DependencyGraph`` removes them.
+/// A new peer learns a dependency only from running announcers. After the last announcer has stopped, a new peer's writes would not
+/// invalidate the derived values. The ``DependencyGraph`` therefore removes those values.
 package final class DependencyAnnouncers: Sendable {
     struct Dependency: Hashable, Comparable, Sendable {
         let dependent: String

@@ -1,4 +1,4 @@
-/// Records when the invalidations of keys have arrived at this peer, so that a multi-key read can validate the own copies that it has used.
+/// Records the arrival time of key invalidations, so that a multi-key read can validate the values that it read from this peer's replicas.
 ///
 /// The owner cannot do that. A write's stamp can precede the read although its invalidation arrives during the read, and other clients can
 /// see the new value from then on.

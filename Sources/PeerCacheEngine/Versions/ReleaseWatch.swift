@@ -63,7 +63,7 @@ package final class ReleaseWatch: Plugin {
 
     /// Records another process's announcement. The cache is emptied before this returns if that process must not read its values.
     package func record(_ announced: WireCache, named name: String, from connection: PeerConnection) {
-        // An observer is told about few caches, and its connections say nothing about who is running.
+        // An observer receives few announcements, and its connections do not show which processes are running.
         guard !cluster.isObserver, !announced.isRelayed, announced.hostOptions.kind != .cacheOnly else { return }
         guard announced.hostOptions.format != nil || !announced.fields.isEmpty else { return }
         let sighting = Sighting(definition: ReleaseDefinition(announced), mayHaveValues: announced.mayHaveValues)

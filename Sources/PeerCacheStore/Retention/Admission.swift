@@ -5,8 +5,8 @@ enum Admission {
     case newKey
     /// The owner replaces a value with a larger one.
     case growth
-    /// The value comes from another peer, or may be a logout's marker. A refusal loses it. The limit is high enough for all that a store of
-    /// the same size has admitted in the other two ways, in whatever order the values arrive.
+    /// The value comes from another peer, or may be a logout's marker. A refusal loses it. The limit fits every value that a store of the
+    /// same size has admitted as `newKey` or `growth`, regardless of their order of arrival.
     case essential
     /// A preferred cache stores a logout's marker. The logout then frees more than the marker takes.
     case marker
@@ -47,8 +47,8 @@ enum Admission {
                 room(Self.markerPercent)
             }
 
-        // A cache has not caused the shortage while it holds less than the others together, so it may use more of what they have left.
-        // A preferred cache may do so until it holds as much as it could in an empty store.
+        // A cache that is smaller than the other caches together has not caused the shortage, so it may use more of the remaining room.
+        // A preferred cache may do so up to its limit in an empty store.
         let entitledBytes = isPreferred ? Self.normalBytesMax(storeBytes: storeBytes) / 3 * 2 : otherBytes
         let remainder = wasOverfilled ? room(Self.overfilledPercent) / 16 * 15 : growthMax
         return max(bytesMax, min(entitledBytes, remainder))
