@@ -47,6 +47,21 @@ import Testing
         }
     }
 
+    /// The owner and one replica are no majority of these clusters, so other members must answer in place of the paused replica.
+    @Test(arguments: [4, 5], [1, 300_000]) func writeDoesNotWaitForOnePausedReplica(peerCount: Int, byteCount: Int) async throws {
+        try await withTestCluster(peerCount) { cluster in
+            let peers = cluster.peers
+            let caches = peers.map(cache)
+            try await cluster.settle()
+            let key = try key(of: caches[0], on: peers)
+
+            try await cluster.pause(peers[2])
+            let start = ClusterClock.monotonicNow
+            try await caches[0].set(key, String(repeating: "v", count: byteCount))
+            #expect(ClusterClock.monotonicNow - start < ClusterClock.tickInterval / 2, "simulated time")
+        }
+    }
+
     @Test func ownerInAMinorityDoesNotCompleteTheWriteAlone() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(60) }) { cluster in
             let peers = cluster.peers

@@ -52,6 +52,25 @@ import Testing
         }
     }
 
+    /// The two peers that are cut off are the owner and a replica of some keys, and their leases still allow writes.
+    @Test(arguments: [4, 5], [1, 300_000]) func losingPairConfirmsNoWriteAsTheSplitBegins(count: Int, byteCount: Int) async throws {
+        try await SplitPlatform.run { platform in
+            let pair = Array(try await platform.startCluster(of: count).suffix(2))
+            let cache = sessions(pair[0])
+            let key = (0..<10_000).first { key in
+                let replicas = pair[0].cluster.routing.replicas(cache.untyped.descriptor.hash(key.keyBytes), copies: 2)
+                return Array(replicas) == pair.map(\.cluster.me)
+            }
+            let sharedKey = try #require(key)
+            let value = String(repeating: "v", count: byteCount)
+
+            try platform.cutOff(pair)
+            async let local = expectError(.indeterminate) { try await cache.set(sharedKey, value) }
+            async let remote = expectError(.indeterminate) { try await SplitPlatform.sessions(pair[1]).set(sharedKey, value) }
+            _ = try await (local, remote)
+        }
+    }
+
     enum Evidence: CaseIterable {
         case unlisted
         case replaced

@@ -152,6 +152,7 @@ import PeerCacheTestTraits
         let left = view(3, departed: [3], cause: nil).members
         lease.update(view(3, departed: [2, 3]), now: Self.second(8))
         lease.update(MembershipView(me: id(1), members: [lost[0], lost[1], left[2]], version: 2, digest: 2), now: Self.second(9))
+        #expect(lease.voters == [id(2), id(3)])
         #expect(lease.status == .lapsed)
     }
 
