@@ -112,7 +112,8 @@ package final class Engine: Sendable {
             bytesMax: memory.journalBytes
         )
         let gate = PlacementGate(clock: cluster.clock, caches: caches)
-        writes = WriteTracking(replication: replication, journal: journal, gate: gate)
+        let majority = MajorityCheck(cluster: cluster, lease: lease)
+        writes = WriteTracking(replication: replication, journal: journal, gate: gate, majority: majority)
 
         links = CacheLinks(caches: caches, pendingRemovals: pendingRemovals)
         dependencies = DependencyGraph(cluster: cluster, caches: caches) { [weak plugins = plugins] name in

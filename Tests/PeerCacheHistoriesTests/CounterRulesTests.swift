@@ -35,22 +35,10 @@ import Testing
         #expect(!isValid([failure(0...1, .peerUnreachable), increment(2...3, to: 2)]))
     }
 
-    @Test(arguments: [(9_000, [0, 2], false), (10_100, [0, 2], true), (10_100, [0], false), (11_000, [0, 2], false)])
-    func onlyAPairThatWasJustCutOffMayLoseAnIncrement(start: Int, victims: [InstanceNumber], isAllowed: Bool) {
-        var history = HistoryFixture.history(fault: .partition)
-        history.episodes[0].victims = victims
-        let increments = [increment(start...start + 1, to: 1), increment(30_000...30_001, to: 1)]
-        #expect(CounterRules.violations(of: increments, in: history).isEmpty == isAllowed)
-    }
-
-    @Test(arguments: [17_000, 30_000]) func strandedIncrementDoesNotExcuseALossInTheMajority(start: Int) {
+    @Test func pairThatWasJustCutOffMayNotLoseAnIncrement() {
         var history = HistoryFixture.history(fault: .partition)
         history.episodes[0].victims = [0, 2]
-        let increments = [
-            increment(10_100...10_101, to: 1),
-            increment(16_000...16_001, to: 1, on: 1),
-            increment(start...start + 1, to: 1, on: 1),
-        ]
+        let increments = [increment(10_100...10_101, to: 1), increment(30_000...30_001, to: 1)]
         #expect(CounterRules.violations(of: increments, in: history).count == 1)
     }
 }

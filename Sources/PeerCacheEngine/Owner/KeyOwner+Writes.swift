@@ -122,7 +122,7 @@ extension KeyOwner {
     }
 
     package var unacknowledgedError: EngineError {
-        EngineError(.indeterminate, cluster.explain("Fewer than \(cache.ackedBy) replicas acknowledged the write in time."))
+        EngineError(.indeterminate, cluster.explain("Too few replicas acknowledged the write in time."))
     }
 
     func storeFullError(_ limit: MemoryLimit) -> EngineError {
@@ -179,7 +179,7 @@ extension KeyOwner {
             to: stored.others,
             within: (call.deadline - ClusterClock.monotonicNow).duration,
             retryingUntil: call.deadline,
-            collectingIn: PendingConfirmations(needed: stored.confirmationCount, replicas: stored.others.count)
+            collectingIn: replicaWriter.makeConfirmations(by: stored.confirmationCount, of: stored.others, retryingUntil: call.deadline)
         ) { [self] isConfirmed in
             resume(call, stored, isConfirmed: isConfirmed)
         }

@@ -20,6 +20,7 @@ package final class LeaseKeeper: Sendable {
     /// The time at which writes must stop.
     private let writableUntil = Atomic<MonotonicTime>(.zero)
     private let publishedGeneration = Atomic<UInt64>(0)
+    private let publishedMemberCount = Atomic(1)
     private let generationStart = Lock(Stamp.zero)
     /// Whether ``allowsWrites`` has been consulted since the last renewals were sent.
     private let isWriting = Atomic(false)
@@ -56,6 +57,10 @@ package final class LeaseKeeper: Sendable {
 
     /// The other members that renew this peer's lease.
     var voters: [PeerID] { state.withLock { $0.lease.voters } }
+
+    var memberCount: Int { publishedMemberCount.load(ordering: .relaxed) }
+
+    var majorityRenewedAt: MonotonicTime { state.withLock { $0.lease.majorityRenewedAt } }
 
     /// Changes whenever the lease lapses.
     var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
@@ -162,6 +167,7 @@ package final class LeaseKeeper: Sendable {
         validUntil.store(published(state.lease.validUntil), ordering: .releasing)
         writableUntil.store(published(state.lease.writableUntil), ordering: .releasing)
         publishedGeneration.store(state.lease.generation, ordering: .releasing)
+        publishedMemberCount.store(state.lease.memberCount, ordering: .relaxed)
         cluster.health.isCutOff = state.lease.isCutOff && state.cutOffTime > CutOffMembers.grace
     }
 
@@ -223,11 +229,22 @@ package final class LeaseKeeper: Sendable {
         let pace = takeWantedPace()
         let sentAt = ClusterClock.monotonicNow
         let round = state.withLock { $0.schedule.beginRound(for: $0.lease, at: pace, now: sentAt) }
-        let message = Cluster.renewalMessage(at: round.pace)
+        let otherMembers = state.withLock { $0.lease.otherAskedMembers }
+        requestRenewals(from: round.voters + otherMembers, at: round.pace, sentAt: sentAt)
+    }
+
+    /// Asks the healthy voters for a renewal now, in addition to the regular rounds.
+    func renewNow() {
+        let healthyVoters = voters.filter { cluster.health[$0].isAnswering }
+        requestRenewals(from: healthyVoters, at: .urgent, sentAt: ClusterClock.monotonicNow)
+    }
+
+    private func requestRenewals(from voters: [PeerID], at pace: RenewalSchedule.Pace, sentAt: MonotonicTime) {
+        let message = Cluster.renewalMessage(at: pace)
         let deadline = sentAt + TimeSpan(duration)
         // Only the `writing` pace has time to spare, because it leaves 400 ms of the write lease.
-        let timing: WriteTiming = round.pace == .writing ? .deferrable : .immediate
-        for voter in round.voters + state.withLock({ $0.lease.otherAskedMembers }) {
+        let timing: WriteTiming = pace == .writing ? .deferrable : .immediate
+        for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each
             // renewal has a deadline, so renewals cannot pile up.

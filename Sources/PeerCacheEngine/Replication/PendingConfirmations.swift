@@ -1,12 +1,13 @@
 /// Collects the replicas' results for one small write, so that the ``ReplicaWriter`` needs no task to wait for them.
 ///
-/// It behaves like a task group. Once enough replicas have confirmed the write, it cancels the other waits, and it completes only when
-/// every wait has ended. By then, each replica has confirmed the write, or has been reported to the tracker or as having missed it.
+/// It behaves like a task group. Once the outcome is known, it cancels the other waits, and it completes only when every wait has
+/// ended. By then, each replica has confirmed the write, or has been reported to the tracker or as having missed it.
 final class PendingConfirmations: Sendable {
-    /// The way in which the write is waiting for one replica.
+    /// The way in which the write is waiting for one replica, or for the majority.
     enum Wait: Sendable {
         case request(Cluster.SentRequest)
         case retryTask(id: UInt64, in: TaskOwner)
+        case majority(id: UInt64, in: MajorityCheck)
 
         /// Has no effect if the wait has ended.
         fileprivate func cancel() {
@@ -15,23 +16,28 @@ final class PendingConfirmations: Sendable {
                 request.stopWaiting()
             case .retryTask(let id, let tasks):
                 tasks.cancel(id)
+            case .majority(let id, let check):
+                check.cancel(id)
             }
         }
     }
 
     private struct State {
         var confirmations: WriteConfirmations
-        /// The number of replicas that have no result yet.
+        /// The number of waits that have no result yet.
         var pendingCount: Int
         /// The waits to cancel, or `nil` once they have been cancelled.
         var waits: [Wait]? = []
     }
 
     private let state: Lock<State>
+    let needsMajority: Bool
 
-    init(needed: Int, replicas: Int) {
+    init(needed: Int, replicas: Int, needsMajority: Bool) {
         assert(replicas > 0, "Only a replica's result can complete the write")
-        state = Lock(State(confirmations: WriteConfirmations(needed: needed, replicas: replicas), pendingCount: replicas))
+        let confirmations = WriteConfirmations(needed: needed, replicas: replicas, needsMajority: needsMajority)
+        state = Lock(State(confirmations: confirmations, pendingCount: needsMajority ? replicas + 1 : replicas))
+        self.needsMajority = needsMajority
     }
 
     /// Registers a wait, or cancels it if its result is no longer needed.
@@ -45,17 +51,17 @@ final class PendingConfirmations: Sendable {
         }
     }
 
-    /// Records one replica's result. Call this exactly once for each replica.
-    /// - Parameter completion: Called if this is the last result. It receives whether enough replicas have confirmed the write.
-    func record(isConfirmed: Bool, ifLast completion: (Bool) -> Void) {
-        let (hasEnough, pendingCount) = state.withLock { state in
-            state.confirmations.record(isConfirmed: isConfirmed)
+    /// Records one result. Call this exactly once for each replica, and once for the majority if that is needed.
+    /// - Parameter completion: Called if this is the last result. It receives whether the write is confirmed.
+    func record(_ event: WriteConfirmations.Event, ifLast completion: (Bool) -> Void) {
+        let (confirmations, pendingCount) = state.withLock { state in
+            state.confirmations.record(event)
             state.pendingCount -= 1
-            return (state.confirmations.isConfirmed, state.pendingCount)
+            return (state.confirmations, state.pendingCount)
         }
         if pendingCount == 0 {
-            completion(hasEnough)
-        } else if hasEnough {
+            completion(confirmations.isConfirmed)
+        } else if confirmations.isFinished {
             cancel()
         }
     }

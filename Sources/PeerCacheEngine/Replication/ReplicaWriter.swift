@@ -99,7 +99,7 @@ package final class ReplicaWriter: Sendable {
         retryingUntil retryDeadline: MonotonicTime,
         callerPolicy: WaitPolicy = .untilTimeout
     ) async -> Bool {
-        let pending = PendingConfirmations(needed: count, replicas: replicas.count)
+        let pending = makeConfirmations(by: count, of: replicas, retryingUntil: retryDeadline)
         return await withTaskCancellationHandler {
             await withUnsafeContinuation { continuation in
                 replicateSmall(
@@ -116,6 +116,17 @@ package final class ReplicaWriter: Sendable {
         } onCancel: {
             pending.cancel()
         }
+    }
+
+    func makeConfirmations(by count: Int, of replicas: [PeerID], retryingUntil retryDeadline: MonotonicTime) -> PendingConfirmations {
+        let needsMajority = needsMajority(by: count, of: replicas, retryingUntil: retryDeadline)
+        return PendingConfirmations(needed: count, replicas: replicas.count, needsMajority: needsMajority)
+    }
+
+    /// A write that is not retried succeeds without any confirmation, so it needs no majority either.
+    private func needsMajority(by count: Int, of replicas: [PeerID], retryingUntil retryDeadline: MonotonicTime) -> Bool {
+        guard retryDeadline != .distantPast else { return false }
+        return WriteConfirmations.needsMajority(needed: count, replicas: replicas.count, members: replicator.lease.memberCount)
     }
 
     /// Sends a small write to one or more replicas. A task is started only for a replica that has to be retried.
@@ -150,6 +161,10 @@ package final class ReplicaWriter: Sendable {
                 pending.add(.request(request))
             }
         }
+        if pending.needsMajority {
+            let id = writes.majority.wait(until: retryDeadline) { pending.record(.majority(hasAnswered: $0), ifLast: completion) }
+            pending.add(.majority(id: id, in: writes.majority))
+        }
     }
 
     private func handleFirstResponse(
@@ -162,14 +177,14 @@ package final class ReplicaWriter: Sendable {
         if shouldRetry(delivery, after: response) {
             let task = writes.retries.start { [self] in
                 let lastResponse = await retry(delivery, after: response)
-                pending.record(isConfirmed: conclude(delivery, with: lastResponse), ifLast: completion)
+                pending.record(.replica(isConfirmed: conclude(delivery, with: lastResponse)), ifLast: completion)
             }
             if let task {
                 pending.add(.retryTask(id: task, in: writes.retries))
                 return
             }
         }
-        pending.record(isConfirmed: conclude(delivery, with: response), ifLast: completion)
+        pending.record(.replica(isConfirmed: conclude(delivery, with: response)), ifLast: completion)
     }
 
     /// Like ``replicateAndWait(_:of:stamp:by:of:within:retryingUntil:callerPolicy:)``, but waits for the slower replicas in the background.
@@ -202,9 +217,10 @@ package final class ReplicaWriter: Sendable {
         }
 
         // A value beyond the limit is not retried, because nothing would end the retries when its caller returns.
-        let retryDeadline = isAbandoned == nil ? .distantPast : retryDeadline
+        let replicaDeadline = isAbandoned == nil ? .distantPast : retryDeadline
 
-        let (responses, continuation) = AsyncStream.makeStream(of: Bool.self, bufferingPolicy: .bufferingOldest(replicas.count))
+        let eventCountMax = replicas.count + 1
+        let (events, continuation) = AsyncStream<WriteConfirmations.Event>.makeStream(bufferingPolicy: .bufferingOldest(eventCountMax))
         let replicateToAll: @Sendable () async -> Void = { [self] in
             await withTaskGroup(of: Void.self) { group in
                 for replica in replicas {
@@ -215,14 +231,13 @@ package final class ReplicaWriter: Sendable {
                             stamp: stamp,
                             to: replica,
                             within: timeout,
-                            retryingUntil: retryDeadline,
+                            retryingUntil: replicaDeadline,
                             isAbandoned: isAbandoned
                         )
-                        continuation.yield(isConfirmed)
+                        continuation.yield(.replica(isConfirmed: isConfirmed))
                     }
                 }
             }
-            continuation.finish()
             if let bufferIndex {
                 // The tracker only starts a round if it has something to check, and callers trim their journals only after a round.
                 writes.replication.willSend(bufferIndex, key.hash, to: replicas)
@@ -235,10 +250,18 @@ package final class ReplicaWriter: Sendable {
         if task == nil {
             await replicateToAll()
         }
-        var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
-        for await isConfirmed in responses {
-            confirmations.record(isConfirmed: isConfirmed)
+        let needsMajority = needsMajority(by: count, of: replicas, retryingUntil: retryDeadline)
+        var majorityWait: UInt64?
+        if needsMajority {
+            majorityWait = writes.majority.wait(until: retryDeadline) { continuation.yield(.majority(hasAnswered: $0)) }
+        }
+        var confirmations = WriteConfirmations(needed: count, replicas: replicas.count, needsMajority: needsMajority)
+        for await event in events {
+            confirmations.record(event)
             guard !confirmations.isFinished else { break }
+        }
+        if let majorityWait {
+            writes.majority.cancel(majorityWait)
         }
         hasReturned.withLock { $0 = true }
         replicator.awaitedLargeBytes.withLock { $0 -= byteCount }

@@ -27,25 +27,61 @@ package struct WriteConfirmations: Sendable {
         }
     }
 
+    /// The end of one of the write's waits.
+    package enum Event: Sendable {
+        /// A replica has responded, or its request has failed.
+        case replica(isConfirmed: Bool)
+        /// The cluster's majority has answered since the write was sent, or the wait for it has ended without that.
+        case majority(hasAnswered: Bool)
+    }
+
+    private enum Majority {
+        case awaited
+        case reached
+        case silent
+    }
+
     /// The number of confirmations that are still missing.
     private var neededCount: Int
     /// The number of replicas that have not responded yet.
     private var pendingCount: Int
+    /// The number of replicas that have not confirmed the write.
+    private var unconfirmedCount: Int
+    private var majority: Majority
 
-    package init(needed: Int, replicas: Int) {
+    /// - Parameter needsMajority: The result of ``needsMajority(needed:replicas:members:)``, if the write fails without confirmations.
+    package init(needed: Int, replicas: Int, needsMajority: Bool) {
         neededCount = needed
         pendingCount = replicas
+        unconfirmedCount = replicas
+        majority = needsMajority ? .awaited : .reached
     }
 
-    package var isConfirmed: Bool { neededCount <= 0 }
+    /// Whether the owner and the needed replicas could all be on the losing side of a split, while another replica is on the winning
+    /// side. The write is then confirmed only if every replica has it, or if the majority has answered since it was sent.
+    package static func needsMajority(needed: Int, replicas: Int, members: Int) -> Bool {
+        let holderCount = needed + 1
+        return needed < replicas && holderCount <= members / 2
+    }
 
-    package var isFinished: Bool { isConfirmed || pendingCount <= 0 }
+    package var isConfirmed: Bool { neededCount <= 0 && (unconfirmedCount == 0 || majority == .reached) }
 
-    /// Records that a replica has responded, or that its request has failed.
-    package mutating func record(isConfirmed: Bool) {
-        pendingCount -= 1
-        if isConfirmed {
-            neededCount -= 1
+    /// Whether no further event can change ``isConfirmed``.
+    package var isFinished: Bool {
+        let awaitsMajority = neededCount <= 0 && majority == .awaited
+        return isConfirmed || (pendingCount <= 0 && !awaitsMajority)
+    }
+
+    package mutating func record(_ event: Event) {
+        switch event {
+        case .replica(let isConfirmed):
+            pendingCount -= 1
+            if isConfirmed {
+                neededCount -= 1
+                unconfirmedCount -= 1
+            }
+        case .majority(let hasAnswered):
+            majority = hasAnswered ? .reached : .silent
         }
     }
 }

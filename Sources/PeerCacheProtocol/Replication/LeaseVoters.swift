@@ -60,7 +60,7 @@ struct LeaseVoters: Sendable {
 
     var lostCount: Int { members.values.count(where: \.isLost) }
 
-    var hasCandidates: Bool { !candidates.isEmpty }
+    var candidateCount: Int { candidates.count }
 
     var hasDisconnectedVoter: Bool { members.values.prefix(Self.countMax).contains(where: \.wasDisconnected) }
 

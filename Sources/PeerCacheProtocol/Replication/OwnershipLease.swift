@@ -161,11 +161,17 @@ package struct OwnershipLease: Sendable {
 
     package var voters: [PeerID] { votes.others }
 
+    /// The size of this peer's group, including the members that are about to become voters.
+    package var memberCount: Int { votes.count + votes.candidateCount }
+
+    /// The time at which this peer sent the latest renewal that a majority has acknowledged.
+    package var majorityRenewedAt: MonotonicTime { votes.majorityRenewedAt }
+
     var votersByRenewalTime: [PeerID] { votes.othersByRenewalTime }
 
     var hasDisconnectedVoter: Bool { votes.hasDisconnectedVoter }
 
-    var hasCandidates: Bool { votes.hasCandidates }
+    var hasCandidates: Bool { votes.candidateCount > 0 }
 
     /// The members that this peer asks for renewals although they are not voters.
     package var otherAskedMembers: [PeerID] { votes.askedNonVoters }

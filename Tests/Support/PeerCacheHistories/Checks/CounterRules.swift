@@ -28,16 +28,9 @@ package enum CounterRules {
 
     /// Splits the increments at the faults that are allowed to lose a counter, and leaves out the increments during those faults.
     private static func periodsWithoutLoss(_ increments: [Confirmed], in history: History) -> [[Confirmed]] {
-        // The majority continues without a stranded increment, but must keep all that it acknowledges itself.
-        let strandings = increments.compactMap { history.endOfStrandedWrites(like: $0.call) }
-        func mayLoseCount(between earlier: Call, and later: Call) -> Bool {
-            let spansStranding = strandings.contains { earlier.start <= $0 && $0 < later.start }
-            return spansStranding || history.mayLoseData(from: earlier.start, to: later.end)
-        }
-
         var periods: [[Confirmed]] = []
         for increment in increments where !history.mayLoseData(from: increment.call.start, to: increment.call.end) {
-            if let previous = periods.last?.last, !mayLoseCount(between: previous.call, and: increment.call) {
+            if let previous = periods.last?.last, !history.mayLoseData(from: previous.call.start, to: increment.call.end) {
                 periods[periods.count - 1].append(increment)
             } else {
                 periods.append([increment])

@@ -37,7 +37,7 @@ package struct Freshness: Sendable {
         case reloadable
         /// A value can be lost if a fault begins before it has been replicated.
         case onceReplicated
-        /// An acknowledged value survives the failure of one instance.
+        /// An acknowledged value survives the failure of one instance, and any partition that leaves it a replica.
         case onceAcknowledged
     }
 
@@ -127,10 +127,14 @@ package struct Freshness: Sendable {
         if history.mayLoseData(from: write.start, to: read.end, copies: copies) {
             return true
         }
-        if faultTolerance != .strict, history.mayBeStranded(write) {
+        if mayBeStranded(write, in: history) {
             return true
         }
         return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
+    }
+
+    private func mayBeStranded(_ write: Call, in history: History) -> Bool {
+        durability != .onceAcknowledged && history.mayBeStranded(write)
     }
 
     private func mayLoseToLoad(_ change: Change) -> Bool {
@@ -172,7 +176,7 @@ package struct Freshness: Sendable {
 
     /// Whether the old value can legally be an owner's value again, from where it may enter a near cache.
     private func mayUndo(_ change: Call, in fault: Episode, before read: Call, in history: History) -> Bool {
-        if history.mayLoseData(from: change.start, to: read.end, copies: copies) || history.mayBeStranded(change) {
+        if history.mayLoseData(from: change.start, to: read.end, copies: copies) || mayBeStranded(change, in: history) {
             return true
         }
         let involvesVictim = fault.victims.contains(change.instance) || fault.victims.contains(read.instance)

@@ -53,21 +53,12 @@ package struct History: Sendable {
     }
 
     /// Whether two instances may have acknowledged a write between them before they noticed that they were cut off. The majority then
-    /// takes over without the write (`docs/reference/failures.md`).
+    /// takes over without the write (`docs/reference/failures.md`). This never excuses the loss of a cache-only value.
     func mayBeStranded(_ write: Call) -> Bool {
-        endOfStrandedWrites(like: write) != nil
-    }
-
-    /// If a write may be stranded, returns the time at which its pair stopped accepting writes.
-    func endOfStrandedWrites(like write: Call) -> SimulatedTime? {
-        guard write.outcome == .succeeded else { return nil }
-        for fault in faults where fault.mayReplaceMinority {
-            guard fault.victims.count > 1, fault.victims.contains(write.instance) else { continue }
-            let leaseEnd = fault.start + CallRules.writeLeaseDuration
-            if fault.start <= write.end, write.start <= leaseEnd {
-                return leaseEnd
-            }
+        guard write.outcome == .succeeded else { return false }
+        return faults.contains { fault in
+            guard fault.mayReplaceMinority, fault.victims.count > 1, fault.victims.contains(write.instance) else { return false }
+            return fault.start <= write.end && write.start <= fault.start + CallRules.writeLeaseDuration
         }
-        return nil
     }
 }

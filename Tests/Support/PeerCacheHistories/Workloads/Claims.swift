@@ -34,7 +34,7 @@ final class Claims: Workload {
         return grants.withLock { $0 }.compactMap { index in
             let grant = history.calls[index]
             guard let earlier = latestGrants.updateValue(grant, forKey: grant.key) else { return nil }
-            guard !history.mayLoseData(from: earlier.start, to: grant.end), !history.mayBeStranded(earlier) else { return nil }
+            guard !history.mayLoseData(from: earlier.start, to: grant.end) else { return nil }
             return "A claim was granted twice: \(earlier) and \(grant)"
         }
     }
