@@ -71,6 +71,18 @@ import Testing
         }
     }
 
+    @Test(arguments: 0..<3) func threeInstancesSurviveALossAsSoonAsTheyAreReady(victim: Int) async throws {
+        try await SplitPlatform.run { platform in
+            let peers = try await platform.startCluster(of: 1) + platform.start(count: 2)
+            while !platform.isOneReadyCluster {
+                try await ClusterClock.sleep(for: .milliseconds(1))
+            }
+            try platform.cutOff([peers[victim]])
+            try await platform.wait(for: .seconds(20))
+            #expect(platform.serving.count == 2)
+        }
+    }
+
     enum Evidence: CaseIterable {
         case unlisted
         case replaced

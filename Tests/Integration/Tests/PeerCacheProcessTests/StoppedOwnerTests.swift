@@ -19,6 +19,10 @@ import Testing
             }
         }
         try await expectConvergedViews(members, "all members know each other")
+        // A member that is still joining has no vote, so it could not help to replace the stopped owner.
+        for member in members {
+            try await eventually("the member is ready", seconds: 60) { await member.execute("state") == ["ok", "3", "0"] }
+        }
         try await body(members)
     }
 
@@ -48,9 +52,6 @@ import Testing
 
     @Test func onlyTheFirstReadsWaitForAStoppedOwner() async throws {
         try await withCaches { members in
-            for member in members {
-                try await eventually("the member is ready", seconds: 60) { await member.execute("state") == ["ok", "3", "0"] }
-            }
             try await eventually("all keys are replicated") { await write("v", at: members[0]).count == keys.count }
             members[0].signal(SIGSTOP)
             #expect(await read(at: members[1]) == ["v"])
