@@ -17,9 +17,36 @@ import Testing
     private static let changeRoundsMax = 1_000
     /// This is longer than a read waits for a lost connection, but shorter than it waits for a peer that has just joined.
     private static let joinerLinkDelay = Duration.milliseconds(300)
+    /// How long the first write of a pipeline is delayed. This is too short to make a peer look slow.
+    private static let writeLinkDelay = Duration.milliseconds(20)
 
     @Test(arguments: OrderWorkload.Writes.allCases, Seeds.chosen([1]))
     func portsKeepOneOrderWhilePeersJoinAndLeave(writes: OrderWorkload.Writes, seed: UInt64) async throws {
+        try await checkHistory(of: writes, seed: seed) { peers, workload in
+            for change in 0..<Self.membershipChanges {
+                for _ in 0..<Self.steadyRounds {
+                    try await workload.runRound()
+                }
+                try await joinAndLeave(peers, during: &workload, hasSlowTransaction: writes == .pipelined && change == 0)
+            }
+        }
+    }
+
+    @Test(arguments: Seeds.chosen([1])) func pipelinedWritesDoNotOvertakeADelayedWrite(seed: UInt64) async throws {
+        try await checkHistory(of: .pipelined, seed: seed) { _, workload in
+            // Two writes run one at a time, and four run as a batch.
+            for length in [2, 4] {
+                try await runSlowPipeline(workload, length: length)
+            }
+        }
+    }
+
+    /// Runs `body` on a cluster that stores the workload's keys, and then checks the commands that it has recorded.
+    private func checkHistory(
+        of writes: OrderWorkload.Writes,
+        seed: UInt64,
+        _ body: ([CachePeer], inout OrderWorkload) async throws -> Void
+    ) async throws {
         try await withCluster(of: 3) { peers in
             var ports: [SimulatedPort] = []
             defer {
@@ -34,12 +61,7 @@ import Testing
 
             var workload = OrderWorkload(writes, ports: ports, seed: seed)
             try await workload.storeKeys()
-            for change in 0..<Self.membershipChanges {
-                for _ in 0..<Self.steadyRounds {
-                    try await workload.runRound()
-                }
-                try await joinAndLeave(peers, during: &workload, hasSlowTransaction: writes == .pipelined && change == 0)
-            }
+            try await body(peers, &workload)
             let violation = workload.recorder.history.firstViolation()
             #expect(violation == nil, "Replay: PEERCACHE_SEED=\(seed)")
         }
@@ -86,6 +108,38 @@ import Testing
         throw TimeoutError(description: "Timed out waiting until \(event)")
     }
 
+    private func keys(ownedBy peer: CachePeer) -> [String] {
+        let descriptor = ByteCache(peer, SimulatedPort.cacheName).cache.descriptor
+        return OrderWorkload.keys.filter { peer.cluster.routing.isOwned(descriptor.hash(Array($0.utf8))) }
+    }
+
+    /// Sends a pipeline of plain writes, of which only the first has to cross a delayed link. Meanwhile a client reads the second key and
+    /// then the first one. It asks their owners, so that the link does not delay its reads too.
+    private func runSlowPipeline(_ workload: OrderWorkload, length: Int) async throws {
+        let recorder = workload.recorder
+        let writer = workload.ports[0]
+        let slowOwner = workload.ports[1]
+        let fastOwner = workload.ports[2]
+        let slowKey = try #require(keys(ownedBy: slowOwner.peer).first)
+        let fastKeys = Array(keys(ownedBy: fastOwner.peer).prefix(length - 1))
+        try #require(fastKeys.count == length - 1)
+        let pipelinedKeys = [slowKey] + fastKeys
+        let writes = pipelinedKeys.map { HistoryRecorder.Request.set($0, version: recorder.nextNumber(), options: "") }
+
+        try writer.peer.setDirectLink(to: slowOwner.peer, isBlocked: true)
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await writer.withClient { try await recorder.send(writes, with: $0) } }
+            group.addTask {
+                try await ClusterClock.sleep(for: Self.writeLinkDelay / 2)
+                try await fastOwner.withClient { try await recorder.send([.get(fastKeys[0])], with: $0) }
+                try await slowOwner.withClient { try await recorder.send([.get(slowKey)], with: $0) }
+            }
+            try await ClusterClock.sleep(for: Self.writeLinkDelay)
+            try writer.peer.setDirectLink(to: slowOwner.peer, isBlocked: false)
+            try await group.waitForAll()
+        }
+    }
+
     /// Writes all keys in one transaction, which pauses before the keys of the first peer. Meanwhile a peer joins, and clients read on the
     /// second peer, which has the new placement but no connection to the joiner. Random timing would hardly ever produce this.
     private func runSlowTransaction(_ workload: OrderWorkload, joiner: CachePeer, startJoiner: () -> Void) async throws {
@@ -93,7 +147,7 @@ import Testing
         let owner = workload.ports[0].peer
         let reader = workload.ports[1]
         let cache = ByteCache(owner, SimulatedPort.cacheName)
-        let lateKeys = OrderWorkload.keys.filter { owner.cluster.routing.isOwned(cache.cache.descriptor.hash(Array($0.utf8))) }
+        let lateKeys = keys(ownedBy: owner)
         let earlyKeys = OrderWorkload.keys.filter { !lateKeys.contains($0) }
 
         let version = recorder.nextNumber()
