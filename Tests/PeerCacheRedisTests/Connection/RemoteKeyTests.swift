@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheTransport
 import Synchronization
 import Testing
 
@@ -98,8 +99,8 @@ import PeerCacheTestTraits
                 try await Task.sleep(for: .milliseconds(20))
                 try await other.check(["LPUSH l z": ":1|"])
                 #expect(try await one.text() == "*2|$1|l|$1|z|")
-                // A client that has disconnected must not pop an element.
-                try await withMemoryPort(server) { try await $0.write("BLPOP l 0") }
+                // A client that has disconnected must neither pop an element nor run its later commands.
+                try await withMemoryPort(server) { try await $0.send("BLPOP l 0\r\nLPUSH l late\r\n") }
                 try await Task.sleep(for: .milliseconds(300))
                 try await other.check(["LPUSH l z": ":1|", "PING": "+PONG|", "LLEN l": ":1|"])
             }
@@ -148,6 +149,17 @@ import PeerCacheTestTraits
                 server.clients.withLock { $0 = [:] }
                 #expect(try await one.text() == "-TRYAGAIN the server is stopping|")
             }
+        }
+    }
+
+    @Test func absoluteExpiryIsNotPostponedByAnEarlierBlpop() async throws {
+        try await withMemoryPort { client in
+            // The expiry passes while `BLPOP` waits.
+            let expiry = ClusterClock.wallNow + TimeSpan.milliseconds(100)
+            try await client.send("BLPOP l 0.2\r\nSET k v PXAT \(expiry.milliseconds)\r\n")
+            try await client.expectReply(.nullList)
+            try await client.expectReply(.ok)
+            try await client.expect("GET k", .null)
         }
     }
 
