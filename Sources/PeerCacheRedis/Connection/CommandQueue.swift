@@ -22,6 +22,9 @@ struct CommandQueue {
     var count: Int { commands.count + replies.count }
     var firstCommand: Work? { commands.first?.work }
 
+    /// Whether the last command can take very long, as `BLPOP` and `KEYS` can.
+    var mayBlock: Bool { commands.last?.work.involvesAllKeys == true }
+
     /// Adds a command that has not started.
     mutating func add(_ work: Work, _ version: RespVersion, byteCount: Int) {
         commands.append(Entry(work: work, version: version, byteCount: byteCount))
@@ -75,14 +78,5 @@ struct CommandQueue {
     mutating func removeReplies() {
         replies.removeAll()
         replyBytes = 0
-    }
-
-    /// Removes the commands behind the first one that involves all keys. That one may be a `BLPOP`, which gives up when its client
-    /// disconnects, so the later commands must not run.
-    mutating func removeCommandsThatMayBeBlocked() {
-        let keptCount = commands.prefix { !$0.work.involvesAllKeys }.count + 1
-        while commands.count > keptCount {
-            commandBytes -= commands.removeLast().byteCount
-        }
     }
 }

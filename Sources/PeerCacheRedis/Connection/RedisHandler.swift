@@ -154,7 +154,6 @@ final class RedisHandler: ChannelInboundHandler {
         input = ByteBuffer()
         partialBytes = 0
         session.transaction = nil
-        queue.removeCommandsThatMayBeBlocked()
         resume(context)
         context.fireChannelInactive()
     }
@@ -192,6 +191,8 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func canParseCommand(_ context: ChannelHandlerContext) -> Bool {
         guard hasRoomForReplies, rollback == nil, !isPostponed else { return false }
+        // Parsing turns an absolute expiry into a TTL and starts a timeout, so it must not happen long before the command runs.
+        guard !queue.mayBlock else { return false }
         guard queue.count < window.size, queue.commandBytes < Self.queuedCommandBytesMax else { return false }
         return hasMemoryForCommand(context)
     }
@@ -224,7 +225,9 @@ final class RedisHandler: ChannelInboundHandler {
             input = ByteBuffer()
         }
         countMemory(context)
-        setAutoRead(context, phase != .open || canParseCommand(context))
+        // A `BLPOP` must notice that its client has disconnected.
+        let watchesForClose = queue.mayBlock && !MemoryShare.isLarge(input.readableBytes)
+        setAutoRead(context, phase != .open || watchesForClose || canParseCommand(context))
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.

@@ -71,11 +71,4 @@ import Testing
         }
         #expect(queue.batch(on: server)?.count == 2)
     }
-
-    @Test func commandsBehindBlpopAreDroppedWithTheirClient() throws {
-        var queue = try makeQueue("SET a 1, BLPOP list 0, SET b 1")
-        queue.removeCommandsThatMayBeBlocked()
-        #expect(queue.count == 2)
-        #expect(queue.commandBytes == 2)
-    }
 }
