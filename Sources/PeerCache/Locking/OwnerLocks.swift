@@ -2,6 +2,9 @@ internal import PeerCacheEngine
 
 /// Locks, reads and validates keys on their owner. It serves both this peer's ``LockedKeys`` and requests from other peers.
 struct OwnerLocks {
+    /// The number of keys that one request locks together in a cache with a tier, so that their lookups there run concurrently.
+    private static let tierLookupsMax = 64
+
     let cache: UntypedCache
 
     private var cluster: Cluster { cache.cluster }
@@ -19,28 +22,65 @@ struct OwnerLocks {
         let admittedCount = keys.count { cache.owner.replicator.admitRequest(for: $0.hash, routing) }
         guard admittedCount == keys.count, await pauseReplicaReads(for: lock) else { return [] }
 
+        let token = lock?.token ?? KeyLock.noToken
+        let groupSize = cache.owner.backingStore == nil ? 1 : Self.tierLookupsMax
         var values: [VersionedValue] = []
         var bytes = 0
-        for key in keys {
-            guard bytes < LockReply.bytesTarget else { break }
-            if let lock {
-                guard await acquire(key, with: lock) else { break }
-            }
-            guard var versioned = await cache.owner.readForUpdate(at: key, updateLock: lock?.token ?? KeyLock.noToken) else { break }
-            if let value = versioned.found?.bytes {
-                let count = byteCount(value)
-                // A count of zero means that the caller wants only the metadata.
-                if count == 0 {
-                    versioned.found?.bytes = ByteBuffer()
+        while values.count < keys.count, bytes < LockReply.bytesTarget {
+            let group = keys[values.count...].prefix(groupSize)
+            let locked = await acquire(prefixOf: group, with: lock)
+            let lookups = await readMissing(locked, lockedBy: token)
+            for index in locked.indices {
+                guard let lookups, bytes < LockReply.bytesTarget else { break }
+                var state = lookups[index]
+                if state == nil {
+                    state = await cache.owner.readForUpdate(at: keys[index], updateLock: token)
                 }
-                bytes += count + (versioned.found?.tags.bytes.count ?? 0)
+                guard var versioned = state else { break }
+                if let value = versioned.found?.bytes {
+                    let count = byteCount(value)
+                    // A count of zero means that the caller wants only the metadata.
+                    if count == 0 {
+                        versioned.found?.bytes = ByteBuffer()
+                    }
+                    bytes += count + (versioned.found?.tags.bytes.count ?? 0)
+                }
+                values.append(versioned)
             }
-            values.append(versioned)
+            guard values.count == group.endIndex else {
+                // The caller asks for these keys again, and must then lock them in order.
+                for key in group[values.count...] {
+                    cache.owner.updateQueue.release(key.bytes, token)
+                }
+                break
+            }
         }
         // A read lock leaves the replicas' copies in use, and they must not be older than these values.
         let replicas = cache.nearCache.subscribers.settle(all: keys.lazy.map(\.hash))
         guard await replicas?.wait() != .interrupted else { return [] }
         return values
+    }
+
+    /// Reads the keys that are not stored concurrently, because each needs a round trip to the tier. A single key is left to the caller.
+    /// - Returns: The states by the keys' indices, or nil if a key could not be read.
+    private func readMissing(_ keys: ArraySlice<HashedKey>, lockedBy token: UInt64) async -> [Int: VersionedValue]? {
+        guard keys.count > 1 else { return [:] }
+        return await withTaskGroup(of: (Int, VersionedValue?).self, returning: [Int: VersionedValue]?.self) { group in
+            for (index, key) in zip(keys.indices, keys) where isMissing(key) {
+                group.addTask { (index, await cache.owner.readForUpdate(at: key, updateLock: token)) }
+            }
+            var states: [Int: VersionedValue] = [:]
+            for await (index, state) in group {
+                guard let state else { return nil }
+                states[index] = state
+            }
+            return states
+        }
+    }
+
+    private func isMissing(_ key: HashedKey) -> Bool {
+        guard let info = key.withView(cache.entries.storedInfo) else { return true }
+        return info.isTombstone
     }
 
     /// Stops the replicas from reading their own copies, and returns whether they have. Their clients could otherwise see only a part of a
@@ -55,6 +95,15 @@ struct OwnerLocks {
     /// Returns why no key could be locked, or `nil` if this peer serves them all.
     func refusalReason(for keys: [HashedKey]) -> RefusalReason? {
         keys.compactMap { cache.owner.replicator.refusalReason(for: $0.hash) }.first
+    }
+
+    /// Locks keys in the given order until that fails, and returns the locked ones. Without a lock, it returns all keys.
+    private func acquire(prefixOf keys: ArraySlice<HashedKey>, with lock: KeyLock?) async -> ArraySlice<HashedKey> {
+        guard let lock else { return keys }
+        for index in keys.indices {
+            guard await acquire(keys[index], with: lock) else { return keys[..<index] }
+        }
+        return keys
     }
 
     /// Locks one key. Returns false if that times out, if a placement change is pending, or if this peer may not write the key.
