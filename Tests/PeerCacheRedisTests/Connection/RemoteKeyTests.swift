@@ -10,6 +10,8 @@ import PeerCacheTestTraits
 /// Tests the asynchronous path that commands take when another peer owns the key. Replies must arrive in order, and the operations on each
 /// key must stay atomic.
 @Suite(.realTime) struct RemoteKeyTests {
+    private typealias Reply = PeerCacheRedis.Reply
+
     @Test func execRunsQueuedCommandsUnlessOneWasRejected() async throws {
         try await withMemoryPort { client in
             for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c", "SELECT 1", "SET a other", "INCR a x"] {
