@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheTransport
 import Synchronization
 import Testing
 
@@ -9,6 +10,8 @@ import PeerCacheTestTraits
 /// Tests the asynchronous path that commands take when another peer owns the key. Replies must arrive in order, and the operations on each
 /// key must stay atomic.
 @Suite(.realTime) struct RemoteKeyTests {
+    private typealias Reply = PeerCacheRedis.Reply
+
     @Test func execRunsQueuedCommandsUnlessOneWasRejected() async throws {
         try await withMemoryPort { client in
             for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c", "SELECT 1", "SET a other", "INCR a x"] {
@@ -98,8 +101,8 @@ import PeerCacheTestTraits
                 try await Task.sleep(for: .milliseconds(20))
                 try await other.check(["LPUSH l z": ":1|"])
                 #expect(try await one.text() == "*2|$1|l|$1|z|")
-                // A client that has disconnected must not pop an element.
-                try await withMemoryPort(server) { try await $0.write("BLPOP l 0") }
+                // A client that has disconnected must neither pop an element nor run its later commands.
+                try await withMemoryPort(server) { try await $0.send("BLPOP l 0\r\nLPUSH l late\r\n") }
                 try await Task.sleep(for: .milliseconds(300))
                 try await other.check(["LPUSH l z": ":1|", "PING": "+PONG|", "LLEN l": ":1|"])
             }
@@ -148,6 +151,17 @@ import PeerCacheTestTraits
                 server.clients.withLock { $0 = [:] }
                 #expect(try await one.text() == "-TRYAGAIN the server is stopping|")
             }
+        }
+    }
+
+    @Test func absoluteExpiryIsNotPostponedByAnEarlierBlpop() async throws {
+        try await withMemoryPort { client in
+            // The expiry passes while `BLPOP` waits.
+            let expiry = ClusterClock.wallNow + TimeSpan.milliseconds(100)
+            try await client.send("BLPOP l 0.2\r\nSET k v PXAT \(expiry.milliseconds)\r\n")
+            try await client.expectReply(.nullList)
+            try await client.expectReply(.ok)
+            try await client.expect("GET k", .null)
         }
     }
 
