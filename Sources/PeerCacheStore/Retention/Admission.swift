@@ -44,7 +44,7 @@ enum Admission {
             case .essential:
                 room(Self.essentialPercent) / 16 * 15
             case .marker:
-                room(Self.markerPercent)
+                room(Self.markerPercent) / 16 * 15
             }
 
         // A cache that is smaller than the other caches together has not caused the shortage, so it may use more of the remaining room.
