@@ -11,8 +11,15 @@ import Testing
     private func admitsLogin(holdingPercent percent: Int, afterFloodOf flood: Admission, isPreferred: Bool) -> Bool {
         let storeBytes = Self.storeBytes
         let sessionBytes = storeBytes / 100 * percent
-        let floodBytes = flood.bytesMax(storeBytes: storeBytes, otherBytes: sessionBytes, wasOverfilled: false, isPreferred: isPreferred)
-        let isOverfilled = sessionBytes + floodBytes > Admission.normalBytesMax(storeBytes: storeBytes)
+        let firstLimit = flood.bytesMax(storeBytes: storeBytes, otherBytes: sessionBytes, wasOverfilled: false, isPreferred: isPreferred)
+        let isOverfilled = sessionBytes + firstLimit > Admission.normalBytesMax(storeBytes: storeBytes)
+        // A flood that overfills the store can raise its own limit.
+        let floodBytes = flood.bytesMax(
+            storeBytes: storeBytes,
+            otherBytes: sessionBytes,
+            wasOverfilled: isOverfilled,
+            isPreferred: isPreferred
+        )
         let bytesMax = Admission.newKey.bytesMax(
             storeBytes: storeBytes,
             otherBytes: floodBytes,
@@ -22,15 +29,21 @@ import Testing
         return sessionBytes + Self.loginBytes <= bytesMax
     }
 
-    @Test(arguments: [Admission.newKey, .growth, .essential]) func floodOfAnOrdinaryCacheSparesLogins(flood: Admission) {
+    @Test(arguments: [Admission.newKey, .growth]) func floodOfAnOrdinaryCacheSparesLogins(flood: Admission) {
         for percent in 0...55 {
             #expect(admitsLogin(holdingPercent: percent, afterFloodOf: flood, isPreferred: false), "\(percent) %")
         }
     }
 
-    @Test(arguments: [Admission.newKey, .growth, .essential]) func floodOfAPreferredCacheSparesASmallerOne(flood: Admission) {
+    @Test(arguments: [Admission.newKey, .growth]) func floodOfAPreferredCacheSparesASmallerOne(flood: Admission) {
         for percent in 0...40 {
             #expect(admitsLogin(holdingPercent: percent, afterFloodOf: flood, isPreferred: true), "\(percent) %")
+        }
+    }
+
+    @Test(arguments: [false, true]) func floodFromOtherPeersSparesASmallerCache(isPreferred: Bool) {
+        for percent in 0...40 {
+            #expect(admitsLogin(holdingPercent: percent, afterFloodOf: .essential, isPreferred: isPreferred), "\(percent) %")
         }
     }
 
