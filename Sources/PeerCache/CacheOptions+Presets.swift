@@ -41,7 +41,7 @@ extension CacheOptions {
 
     /// Returns the options of ``strict`` with a time to live, or with other quorums. `readFrom` + `ackedBy` must exceed `copies`.
     /// - Parameters:
-    ///   - ttl: The time to live, or nil to keep values until they are evicted.
+    ///   - ttl: The time to live, or nil to keep values until they are removed. Only values that can be loaded again are evicted.
     ///   - copies: The number of replicas of each value, 2...7.
     ///   - readFrom: The number of replicas that a read must reach.
     ///   - ackedBy: The number of replicas that must store a write before it returns.

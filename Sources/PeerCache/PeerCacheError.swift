@@ -19,7 +19,7 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let keyTooLong = Code(kind: .keyTooLong)
         /// A value exceeds the size limit. Nothing changed, except that a `set` removes a previous value that is reloadable.
         public static let valueTooLarge = Code(kind: .valueTooLarge)
-        /// The key's owner has no room for a cache-only value, and never evicts one. The message names the setting. Nothing changed.
+        /// There is no room for a cache-only or strict value, and none is evicted for it. The message names the setting. Nothing changed.
         public static let storeFull = Code(kind: .storeFull)
         /// The cache's name is registered with a different key type, value type or codec, here or on the key's owner. Alternatively, a peer
         /// runs an earlier version of PeerCache that lacks the operation. Nothing changed.

@@ -37,6 +37,13 @@ struct LocalVoter: Sendable {
         return ResponseStatus(result)
     }
 
+    /// Returns the error's message if this peer votes on the slot, and has no room for a value that it is about to write itself.
+    func refusal(of size: ValueSize, for key: HashedKey, placement: UInt64) -> String? {
+        guard mayVote(on: key.slot, placement: placement) else { return nil }
+        let error = key.withView { entries.refusal(ofValueBytes: size.bytes, for: $0) }
+        return error?.message
+    }
+
     private func mayVote(on slot: Slot, placement: UInt64) -> Bool {
         votes.requestVote(on: slot, placement: placement)
     }

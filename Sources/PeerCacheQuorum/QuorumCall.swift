@@ -8,6 +8,8 @@ final class QuorumCall: Sendable {
         /// The key has no value. The stamp is the highest that any voter reported.
         case miss(latestKnownStamp: Stamp)
         case stored(Stamp)
+        /// Too few voters have room for the value, so it was not sent. The text is the message of the caller's error.
+        case refused(String)
         /// Too many voters dropped the value instead of storing it, and a retry under this placement would not help.
         case dropped(Stamp)
         /// Too few voters responded, or the placement changed. The stamp is the write's stamp, or `nil` if none was created.
@@ -24,6 +26,8 @@ final class QuorumCall: Sendable {
         var work: Work
         /// The values that a read has received, by the index of their voter.
         var values: [Int: FoundValue] = [:]
+        /// The message of the last voter that had no room for a write's value.
+        var refusal: String?
         var waiter: CheckedContinuation<Outcome, Never>?
         /// The call's result. Only the first one counts.
         var outcome: Outcome?
@@ -47,6 +51,8 @@ final class QuorumCall: Sendable {
     private let voters: [PeerID]
     private let deadline: MonotonicTime
     private let policy: WaitPolicy
+    /// This is `nil` unless the call writes a value.
+    private let valueSize: ValueSize?
     private let state: Lock<State>
 
     /// - Parameter deadline: The deadline of the attempt.
@@ -65,6 +71,12 @@ final class QuorumCall: Sendable {
         self.voters = voters
         self.deadline = deadline
         self.policy = policy
+        switch work {
+        case .read:
+            valueSize = nil
+        case .write(_, let content):
+            valueSize = ValueSize(of: content)
+        }
         state = Lock(State(work: work))
     }
 
@@ -161,7 +173,7 @@ final class QuorumCall: Sendable {
             state.work = .read(read)
             return action(step, version: read.version, state.values)
         case .write(var write, let content):
-            let next = action(&write, content)
+            let next = action(&write, content, refusal: state.refusal)
             state.work = .write(write, content)
             return next
         }
@@ -194,7 +206,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    private func action(_ write: inout QuorumWrite, _ content: Content) -> Action {
+    private func action(_ write: inout QuorumWrite, _ content: Content, refusal: String?) -> Action {
         switch write.next() {
         case .query(let voters):
             return .query(voters)
@@ -208,6 +220,9 @@ final class QuorumCall: Sendable {
         case .done(let stamp):
             return .finish(.stored(stamp))
         case .noQuorum:
+            if let refusal, write.stamp == nil {
+                return .finish(.refused(refusal))
+            }
             return .finish(.noQuorum(write.stamp))
         case .unstorable(let stamp):
             return .finish(.dropped(stamp))
@@ -224,11 +239,19 @@ final class QuorumCall: Sendable {
         let wantsValue = isRead && voter == voters.startIndex
         let value: Request.WantedValue = wantsValue ? .ifSmall : .none
         if voters[voter] == cluster.me {
+            if let valueSize, let refusal = localVoter.refusal(of: valueSize, for: key, placement: placement) {
+                handleRefusal(from: voter, refusal)
+                return
+            }
             let vote = localVoter.vote(key, placement: placement, withValue: wantsValue)
             handleReadResponse(from: voter, vote)
             return
         }
         call(voter, readRequest(for: value), waiting: requestPolicy) { [self] response in
+            if case .full(let refusal) = response {
+                handleRefusal(from: voter, refusal)
+                return
+            }
             guard case .unanswered(.timedOut) = response, isCurrent, mayRepeatQuery(of: voter) else {
                 handleReadResponse(from: voter, VoterState(response, cache))
                 return
@@ -352,7 +375,8 @@ final class QuorumCall: Sendable {
     }
 
     private func readRequest(for value: Request.WantedValue) -> Message {
-        cache.message(.quorumRead(localVoter.quorumSizes, placement: placement, value: value), key: key.bytes)
+        let request = Request.quorumRead(localVoter.quorumSizes, placement: placement, value: value)
+        return cache.message(request, key: key.bytes, body: valueSize?.body ?? [])
     }
 
     /// Sends a small request without starting a task.
@@ -424,6 +448,12 @@ final class QuorumCall: Sendable {
             }
         }
         advance()
+    }
+
+    /// A voter without room counts as failed, so the write continues if a read quorum of other voters has room.
+    private func handleRefusal(from voter: Int, _ message: String) {
+        state.withLock { $0.refusal = message }
+        handleReadResponse(from: voter, nil)
     }
 
     private func handleStoreResponse(from voter: Int, stamp: Stamp, status: ResponseStatus?) {

@@ -47,7 +47,7 @@ final class StrictCache: Consistency {
             statistics.history.record(key.hash, .absent)
             guard intent.canLoad(in: cache) else { return .found(nil) }
             return try await load(key, intent: intent.knowing(known))
-        case .stored, .dropped, .noQuorum, .cancelled:
+        case .stored, .refused, .dropped, .noQuorum, .cancelled:
             return .found(nil)
         }
     }

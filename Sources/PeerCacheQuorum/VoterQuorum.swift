@@ -102,7 +102,7 @@ struct VoterQuorum: Sendable {
                 (outcome, routing.digest)
             case .cancelled:
                 throw CancellationError()
-            case .noQuorum, .stored, .dropped:
+            case .noQuorum, .stored, .refused, .dropped:
                 nil
             }
         }
@@ -150,6 +150,8 @@ struct VoterQuorum: Sendable {
             switch outcome {
             case .stored(let stamp):
                 return stamp
+            case .refused(let message):
+                throw EngineError(.storeFull, message)
             case .dropped:
                 throw EngineError(
                     .indeterminate,

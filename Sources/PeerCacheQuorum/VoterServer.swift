@@ -99,6 +99,10 @@ package struct VoterServer: Plugin {
             return
         }
         let request = CacheRequest(message, cache: cache, callers: callers)
+        if let size = ValueSize(body: message.body), let refusal = cache.entries.refusal(ofValueBytes: size.bytes, for: request.view) {
+            cast(.full(refusal.message), ballot)
+            return
+        }
         if value != .none {
             let hasResponded = cache.responder.respondWithStoredValue(
                 to: request,

@@ -127,7 +127,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         switch reason {
         case .evicted:
             countEviction(from: entry.cache)
-            if order.retention(of: entry.cache).isLostIfEvicted(entry), isReadable(entry, now: now) {
+            if order.retention(of: entry.cache).keeps(entry), isReadable(entry, now: now) {
                 countLoss(in: entry.cache)
             }
         case .expired, .due:

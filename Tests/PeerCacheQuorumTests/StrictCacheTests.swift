@@ -282,7 +282,11 @@ import PeerCacheTestTraits
         ) { peers in
             var options = options
             options.memoryMax = .megabytes(1)
-            let caches = peers.map { $0.cache("strict", key: Int.self, value: String.self, options: options) }
+            // Without a loader, the voters would refuse the value before it is sent.
+            let source = Source()
+            let caches = peers.map { peer in
+                peer.cache("strict", key: Int.self, value: String.self, options: options) { source.load($0) }
+            }
             try await eventually("all peers are voting") { isVoting(peers) }
             try await caches[0].set(1, "small")
             let before = peers[0].cluster.counters.value(.copiesSent)

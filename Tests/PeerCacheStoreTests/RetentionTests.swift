@@ -126,15 +126,6 @@ import Testing
         }
     }
 
-    @Test func evictionOfAValueWithoutAnotherSourceIsCounted() throws {
-        let subject = try Subject()
-        let flags = try subject.cache("flags", .evictableWithLoss)
-        subject.fill(0..<100, in: flags, kind: .fill)
-        subject.fill(100..<3_100, in: flags)
-        #expect(subject.count(flags) < 3_000)
-        #expect(subject.store.takeLossCount(of: flags) == 3_000 - subject.count(flags))
-    }
-
     @Test func valuesFromOtherPeersAreCountedIfTheyDoNotFit() throws {
         let subject = try Subject()
         let sessions = try subject.cache("sessions", .kept)

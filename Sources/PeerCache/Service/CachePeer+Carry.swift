@@ -12,10 +12,8 @@ extension CachePeer {
         if descriptor.types.isVersioned {
             engine.store.setVersioned(index)
         }
-        if descriptor.isReloadable {
-            // Without room for this, the entries are only evicted later.
-            try? engine.store.setRetention(.reloadable, of: index)
-        }
+        // Without room for this, the entries keep the default retention.
+        try? engine.store.setRetention(descriptor.isReloadable ? .reloadable : .keptUnlessLoaded, of: index)
 
         var definition = CacheDefinition(
             name: local.name,

@@ -69,9 +69,9 @@ extension CacheDescriptor {
         // Only rate limiters are such caches. If other caches could evict their counts, a client could reset its limit.
         case .bestEffort where store.hasQuota(index):
             return .selfEvicting
-        // A peer that only hosts a strict cache does not know whether it has a loader.
-        case .strict where !types.isHosted:
-            return .evictableWithLoss
+        // A peer that only hosts a strict cache does not know its loader, but only a reloadable cache announces a format.
+        case .strict where format == nil:
+            return .keptUnlessLoaded
         case .reloadable, .cacheOnly, .bestEffort, .strict:
             return .evictable
         }

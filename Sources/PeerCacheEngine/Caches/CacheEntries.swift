@@ -154,6 +154,27 @@ package final class CacheEntries: Sendable {
         }
     }
 
+    /// Returns the error with which this peer refuses a caller's value of this size, or `nil` if it has room.
+    package func refusal(ofValueBytes bytes: Int, for key: KeyView) -> EngineError? {
+        guard let limit = store.limitExceeded(byWriting: bytes, to: cache.id(key.hash), key.bytes.bytes) else { return nil }
+        return storeFullError(limit)
+    }
+
+    func storeFullError(_ limit: MemoryLimit) -> EngineError {
+        let event = "Cache \"\(cache.baseName)\": a peer that stores the key (\(cluster.describe(cluster.me))) has no room."
+        let remedy: String
+        switch limit {
+        case .store:
+            let largest = store.largestReservedCache ?? cache.baseName
+            remedy =
+                "Values without another source are never evicted, and cache \"\(largest)\" holds the most. "
+                + "Keep fewer values there, give it a `memoryMax`, or raise `memory` on all instances."
+        case .quota:
+            remedy = "Values without another source are never evicted. Raise this cache's `memoryMax`, or shorten its `ttl`."
+        }
+        return EngineError(.storeFull, "\(event) Nothing was changed. \(remedy)")
+    }
+
     /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = cache.id(key.hash)

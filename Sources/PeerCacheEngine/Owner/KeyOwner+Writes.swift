@@ -33,7 +33,7 @@ extension KeyOwner {
             begin(write, to: key)
         }
         if let limit = stored.exceededLimit, write.isCallerLocal, !write.staysInRegion {
-            throw storeFullError(limit)
+            throw entries.storeFullError(limit)
         }
         if stored.status == .ok {
             if stored.confirmationCount == 0 {
@@ -123,21 +123,6 @@ extension KeyOwner {
 
     package var unacknowledgedError: EngineError {
         EngineError(.indeterminate, cluster.explain("Fewer than \(cache.ackedBy) replicas acknowledged the write in time."))
-    }
-
-    func storeFullError(_ limit: MemoryLimit) -> EngineError {
-        let event = "Cache \"\(cache.baseName)\": the key's owner (\(cluster.describe(cluster.me))) has no room. Nothing was changed."
-        let remedy: String
-        switch limit {
-        case .store:
-            let largest = store.largestReservedCache ?? cache.baseName
-            remedy =
-                "Cache-only values are never evicted, and cache \"\(largest)\" holds the most. "
-                + "Keep fewer values there, give it a `memoryMax`, or raise `memory` on all instances."
-        case .quota:
-            remedy = "Cache-only values are never evicted. Raise this cache's `memoryMax`, or shorten its `ttl`."
-        }
-        return EngineError(.storeFull, "\(event) \(remedy)")
     }
 
     private var interruptedError: EngineError {

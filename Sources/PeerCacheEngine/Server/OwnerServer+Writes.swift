@@ -27,7 +27,7 @@ extension OwnerServer {
         }
         @Sendable func respond(_ stored: KeyOwner.Stored) {
             if let limit = stored.exceededLimit {
-                reply.send(.full(keyOwner.storeFullError(limit).message))
+                reply.send(.full(keyOwner.entries.storeFullError(limit).message))
                 return
             }
             switch stored.status {

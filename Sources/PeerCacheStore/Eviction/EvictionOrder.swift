@@ -300,7 +300,7 @@ struct EvictionOrder: ~Copyable {
             nonReloadable
         case .kept, .preferred, .keptUnlessLoaded:
             kept
-        case .evictable, .evictableWithLoss, .selfEvicting:
+        case .evictable, .selfEvicting:
             nil
         }
     }

@@ -24,6 +24,12 @@ extension ByteStore {
         }
     }
 
+    /// Returns the limit for which ``set(_:_:value:tags:ttl:now:makeStamp:)`` would refuse a value of this size, or `nil` if it would not.
+    /// This reserves no memory.
+    package func limitExceeded(byWriting contentBytes: Int, to id: KeyID, _ key: RawSpan) -> MemoryLimit? {
+        withShard(of: id, key) { shard, key in shard.limitExceeded(byWriting: contentBytes, to: id, key) }
+    }
+
     /// The name of the cache that reserves the most memory.
     package var largestReservedCache: String? { shared.caches.pointee.nameOfMostReserved }
 

@@ -6,8 +6,6 @@ package enum Retention: Sendable {
     case reloadable
     /// The values compete with those of other caches. This is the default.
     case evictable
-    /// The values are evictable, but have no other source, so the eviction of a written one counts as a loss.
-    case evictableWithLoss
     /// The values are reserved, and only the cache's own new values evict them. The cache must have a quota.
     case selfEvicting
     /// The values are reserved and never evicted. A value that does not fit is refused.
@@ -20,7 +18,7 @@ package enum Retention: Sendable {
     /// Whether a value is never evicted.
     func keeps(isLoaded: Bool) -> Bool {
         switch self {
-        case .reloadable, .evictable, .evictableWithLoss, .selfEvicting:
+        case .reloadable, .evictable, .selfEvicting:
             false
         case .kept, .preferred:
             true
@@ -35,10 +33,6 @@ package enum Retention: Sendable {
 
     func keeps(_ request: WriteRequest) -> Bool {
         keeps(isLoaded: request.isLoaded) && request.kind != nil
-    }
-
-    func isLostIfEvicted(_ entry: EntryRef) -> Bool {
-        self == .evictableWithLoss ? entry.isValue && !entry.isLoaded : keeps(entry)
     }
 
     func reserves(_ entry: EntryRef) -> Bool {

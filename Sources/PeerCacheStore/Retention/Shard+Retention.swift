@@ -52,12 +52,23 @@ extension Shard {
     /// Returns the limit that a kept value would exceed, or `nil` if it fits. A value that is no larger than its predecessor always fits.
     /// - Parameter isAtOwner: Whether this store stamps the write.
     func limitExceeded(by request: WriteRequest, replacing existing: UInt32, isAtOwner: Bool) -> MemoryLimit? {
-        let replacedBytes = existing == 0 ? 0 : reservedBytes(of: entries[existing])
-        let growth = growth(by: request, replacing: existing)
-        guard growth > 0 else { return nil }
+        let admission = admission(of: request, isNewKey: !isReserved(existing), isAtOwner: isAtOwner)
+        return limitExceeded(in: request.id.cache.value, growingBy: growth(by: request.layout, replacing: existing), admission)
+    }
 
-        let cache = request.id.cache.value
-        let admission = admission(of: request, isNewKey: replacedBytes == 0, isAtOwner: isAtOwner)
+    /// Implements ``ByteStore/limitExceeded(byWriting:to:_:)``.
+    func limitExceeded(byWriting contentBytes: Int, to id: KeyID, _ key: UnsafeRawBufferPointer) -> MemoryLimit? {
+        guard order.retention(of: id.cache.value).keeps(isLoaded: false) else { return nil }
+        guard contentBytes <= shared.budget.pointee.valueBytesMax else { return .store }
+
+        let existing = find(id, key)
+        let layout = ChunkLayout(keyBytes: key.count, contentBytes: contentBytes)
+        let admission: Admission = isReserved(existing) ? .growth : .newKey
+        return limitExceeded(in: id.cache.value, growingBy: growth(by: layout, replacing: existing), admission)
+    }
+
+    private func limitExceeded(in cache: UInt16, growingBy growth: Int, _ admission: Admission) -> MemoryLimit? {
+        guard growth > 0 else { return nil }
         if let quota = shared.caches.pointee.quota(cache) {
             guard shared.caches.pointee.reservedBytes(cache) + growth <= admission.bytesMax(quota: quota) else { return .quota }
         }
@@ -68,11 +79,15 @@ extension Shard {
     func reservedExcess(after request: WriteRequest, replacing existing: UInt32) -> Int {
         let cache = request.id.cache.value
         guard order.retention(of: cache) == .selfEvicting else { return 0 }
-        return excess(of: cache, growingBy: growth(by: request, replacing: existing), .newKey)
+        return excess(of: cache, growingBy: growth(by: request.layout, replacing: existing), .newKey)
     }
 
-    private func growth(by request: WriteRequest, replacing existing: UInt32) -> Int {
-        let incomingBytes = EntryRef.headerCharge + request.layout.charge + Self.tableBytesPerEntry
+    private func isReserved(_ handle: UInt32) -> Bool {
+        handle != 0 && reservedBytes(of: entries[handle]) > 0
+    }
+
+    private func growth(by layout: ChunkLayout, replacing existing: UInt32) -> Int {
+        let incomingBytes = EntryRef.headerCharge + layout.charge + Self.tableBytesPerEntry
         let replacedBytes = existing == 0 ? 0 : reservedBytes(of: entries[existing])
         return incomingBytes - replacedBytes
     }

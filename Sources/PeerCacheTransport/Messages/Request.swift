@@ -105,6 +105,7 @@ package enum Request: Sendable {
     /// Sends the stamp of the sender's `Everywhere` value for comparison. Returns `everywhere`.
     case compareEverywhere(Stamp, placement: UInt64)
     /// Reads a voter's state for a key. Returns `value` or `vote`. The quorum sizes are `nil` if the sender sent invalid ones.
+    /// Before a write, the body has the value's size, and the response can also be `full`.
     case quorumRead(QuorumSizes?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
     case quorumStore(QuorumSizes?, placement: UInt64, Stamp)

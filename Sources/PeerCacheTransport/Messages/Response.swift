@@ -51,8 +51,8 @@ package enum Response: Sendable {
     /// The receiver does not serve the key, or its placement differs from the sender's.
     /// - Parameter reason: `nil` if the receiver gives none, or one that this version does not know.
     case notOwner(placement: UInt64, reason: RefusalReason? = nil)
-    /// The owner has no room for a cache-only value. This is sent as `overloaded`, after which earlier versions too know that nothing
-    /// was written. The text is the message of the caller's error.
+    /// An owner or a voter has no room for a kept value. This is sent as `overloaded`, after which earlier versions too know that
+    /// nothing was written. The text is the message of the caller's error.
     case full(String)
     case loadFailed(String = "")
     case timedOut(String = "")

@@ -39,7 +39,7 @@ extension Response {
             self = .load(lease: wire.lease, replacing: oldValue, miss: wire.miss)
         case (.superseded, _):
             self = .superseded(wire.stamp)
-        case (.overloaded, .set), (.overloaded, .compareAndSet):
+        case (.overloaded, .set), (.overloaded, .compareAndSet), (.overloaded, .quorumRead):
             // No other refusal of a write has this status and a text.
             self = wire.text.isEmpty ? .rejected(.overloaded) : .full(wire.text)
         case (.loadFailed, _):

@@ -57,6 +57,8 @@ final class StrictValues: Workload {
     static func evicted(_ recorder: Recorder) -> StrictValues {
         var options = CacheOptions.strict
         options.memoryMax = .megabytes(1)
+        // A version makes the values reloadable. The voters would otherwise refuse new keys instead of evicting.
+        options.version = 1
         return StrictValues(options: options, keyCount: 100, paddingBytes: 30_000, recorder)
     }
 
