@@ -121,13 +121,11 @@ import Testing
         }
     }
 
-    @Test func storesDoNotBecomeInputs() async throws {
+    @Test func sessionStoreDoesNotBecomeAnInput() async throws {
         try await withProducts { peer, products in
             let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(60)))
-            let values = CodableStore(peer)
             let pages = peer.cache("pages", key: Int.self, value: String.self) { id in
                 _ = try await sessions.get("id", as: String.self)
-                _ = try await values.get("key", as: String.self)
                 return try await products.get(id)
             }
             try await pages.expect(0, "product")

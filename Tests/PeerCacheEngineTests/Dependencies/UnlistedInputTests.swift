@@ -77,11 +77,11 @@ import Testing
         try await cache.expect(1, "new")
     }
 
-    @Test func cacheOnlyValueOutlivesTheCacheThatItWasBuiltFrom() async throws {
+    @Test func cacheOnlyValueOutlivesACacheThatWasReadBeforeItsBuild() async throws {
         let peer = try CachePeer.alone()
-        let input = products(peer)
         let carts = peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
-        _ = try await carts.getOrLoad(1) { try await input.get(1) }
+        let product = try await products(peer).get(1)
+        _ = try await carts.getOrLoad(1) { product }
         try await carts.update(1) { $0?.append(" and more") }
         await change(1, to: "new", on: peer)
         try await carts.expect(1, "old and more")
@@ -97,6 +97,63 @@ import Testing
                 #expect(try await cache.getIfPresent(id) == nil)
             }
         }
+    }
+
+    @Test func cacheOnlyClosureThatReadsAnUnlistedCacheThrows() async throws {
+        let peer = try CachePeer.alone()
+        let input = products(peer)
+        let cache = pages(peer, .closure, options: .cacheOnly())
+        let error = try await expectError(.invalidConfiguration) { _ = try await cache.getOrLoad(1) { try await input.get(1) } }
+        #expect(error?.message.contains("\"products\"") == true)
+        #expect(try await cache.getIfPresent(1) == nil)
+    }
+
+    @Test(arguments: Build.allCases) func strictBuildThatReadsAnotherCacheThrows(build: Build) async throws {
+        let prepare = { @Sendable (peer: CachePeer) in _ = pages(peer, build, options: .strict) }
+        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: prepare) { cluster in
+            let cache = pages(cluster.peers[0], build, options: .strict)
+            let input = products(cluster.peers[0])
+            let error = try await expectError(.invalidConfiguration) {
+                if build == .closure {
+                    _ = try await cache.getOrLoad(1) { try await input.get(1) }
+                } else {
+                    _ = try await cache.get(1)
+                }
+            }
+            #expect(error?.message.contains("is strict") == true)
+            #expect(try await cache.getIfPresent(1) == nil)
+        }
+    }
+
+    @Test(arguments: [1, 2, 3]) func writeToACodableStoreRemovesTheValuesBuiltFromIt(peerCount: Int) async throws {
+        let make = { @Sendable (peer: CachePeer) -> (store: CodableStore, pages: Strings) in
+            let store = CodableStore(peer)
+            let pages = peer.cache("pages", key: Int.self, value: String.self) { id in
+                try await store.get("\(id)", as: String.self) ?? "missing"
+            }
+            return (store, pages)
+        }
+        try await withTestCluster(peerCount, prepare: { _ = make($0) }) { cluster in
+            let cache = make(cluster.peers[0]).pages
+            let store = make(cluster.peers[peerCount - 1]).store
+            try await cache.expect(1, "missing")
+            for value in ["old", "new"] {
+                try await store.set("1", value)
+                try await cache.expect(1, value)
+            }
+            try await store.set("2", "unrelated")
+            #expect(try await cache.getIfPresent(1) == "new")
+        }
+    }
+
+    @Test func cacheOnlyValueOutlivesTheCodableStoreThatItWasBuiltFrom() async throws {
+        let peer = try CachePeer.alone()
+        let store = CodableStore(peer)
+        let carts = peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+        try await store.set("currency", "old")
+        _ = try await carts.getOrLoad(1) { try await store.get("currency", as: String.self) }
+        try await store.set("currency", "new")
+        try await carts.expect(1, "old")
     }
 
     @Test func cacheOnlyLoaderFollowsAListedCache() async throws {

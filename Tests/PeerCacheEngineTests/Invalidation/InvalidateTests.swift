@@ -133,6 +133,31 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func tooManyPendingKeysOfAnotherCacheDoNotClearACacheOnlyCache() async throws {
+        try await withTestCluster(1) { cluster in
+            let rows = cluster.peers[0].cache("rows", key: Int.self, value: String.self, options: .reloadable()).untyped
+            let carts = cluster.peers[0].cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
+            try await carts.set(1, "invalidated")
+            try await carts.set(2, "kept")
+            let replicator = rows.owner.replicator
+            let invalidations = PendingRemovals(cluster: rows.cluster, caches: replicator.caches, bytesMax: 10_000)
+            invalidations.enqueue(.key(OwnedKey(carts.untyped.descriptor.key(1.keyBytes), of: carts.untyped.descriptor)))
+            for key in 0..<1_000 {
+                invalidations.enqueue(.key(OwnedKey(rows.descriptor.key(key.keyBytes), of: rows.descriptor)))
+            }
+            #expect(invalidations.pendingCount == 2)
+            let retrier = RemovalRetrier(
+                cluster: rows.cluster,
+                caches: replicator.caches,
+                lease: replicator.lease,
+                pendingRemovals: invalidations
+            )
+            #expect(await retrier.drain(within: .seconds(20)))
+            #expect(try await carts.get(1) == nil)
+            #expect(try await carts.get(2) == "kept")
+        }
+    }
+
     @Test func retryQueueStaysBoundedIfWritesDiscardInvalidations() async throws {
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .reloadable())
