@@ -168,13 +168,14 @@ extension Cache {
         let startedAt = try untyped.sourceLoader.beginClosure()
         defer { untyped.sourceLoader.endClosure(since: startedAt) }
         let loaded: Loaded<Value> = try await context.run { try await load(replaced) }
+        try inputs.checkInputs(of: untyped.descriptor)
         var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
         // The original belongs to this caller.
         result.value?.object = nil
         if loaded.isAmendment {
             result = await amend(old, of: key, with: result)
         } else {
-            inputs?.apply(to: &result, of: key, in: untyped.inputs, old: old)
+            inputs.apply(to: &result, of: key, in: untyped.inputs, old: old)
         }
         untyped.sourceLoader.complete(&result, of: key)
         return ClosureResult(original: loaded.value, encoded: result)

@@ -44,6 +44,8 @@ public struct SessionStore: Sendable {
         var options = options ?? .defaultForSessions
         options.keysAreSecret = true
         cache = ByteCache(peer, name, options: options, purpose: .sessions)
+        // If sessions were inputs, every login and renewal would wait for all peers.
+        cache.cache.inputs.dependencyNode.markInternal()
         logins = UserLogins(cache: cache)
     }
 

@@ -15,7 +15,7 @@ package final class InputRecorder: Sendable {
         var sourceLag = Duration.zero
         /// Whether the inputs have needed more tags than a value can have.
         var hasOverflowed = false
-        /// A cache that the build has read, but that cannot become an input unless `dependsOn` lists it.
+        /// A cache that the build has read, but that cannot become an input.
         var refusedInputName: String?
 
         mutating func insert(_ added: some Sequence<HashedTag>) {
@@ -90,7 +90,7 @@ package final class InputRecorder: Sendable {
 
     /// Lets the value outlive its inputs. It is still removed if one of them is invalidated.
     package func keepOnlyTags() {
-        state.withLock { $0 = State(tags: $0.tags) }
+        state.withLock { $0 = State(tags: $0.tags, refusedInputName: $0.refusedInputName) }
     }
 
     /// Discards the recorded reads, because the value does not depend on them.
@@ -123,14 +123,15 @@ package final class InputRecorder: Sendable {
         state.withLock { $0.refusedInputName = name }
     }
 
-    /// Throws if a cache-only cache's loader has read an unlisted cache. Keeping its value could leave it stale, and removing it with that
-    /// input could lose later updates, so the application must choose.
-    func checkInputs(of cache: CacheDescriptor) throws {
+    /// Throws if the build has read a cache that cannot become an input, because its value would stay stale after that cache has changed.
+    package func checkInputs(of cache: CacheDescriptor) throws {
         guard let name = state.withLock({ $0.refusedInputName }) else { return }
+        let kind = cache.isStrict ? "strict" : "cache-only"
+        let remedy = cache.isStrict ? "Use `.reloadable(ttl:)`" : "Add that cache to `dependsOn`"
         throw EngineError(
             .invalidConfiguration,
-            "Cache \"\(cache.baseName)\" is cache-only, and its loader read cache \"\(name)\". Add that cache to `dependsOn` if its changes "
-                + "should remove the loaded value. Otherwise, read it in a detached task."
+            "Cache \"\(cache.baseName)\" is \(kind), and its loader read cache \"\(name)\". \(remedy) if changes to \"\(name)\" should "
+                + "remove the loaded value. Otherwise, make the read in a detached task."
         )
     }
 

@@ -64,9 +64,13 @@ package final class InputTracker: Sendable {
     package func becomeInputOfCurrentLoad() {
         guard let context = LoadContext.current, let recorder = context.inputs, let dependent = context.tracker else { return }
         guard !dependent.hasInput(cache), mayBecomeInput(of: dependent) else { return }
-        // A value without another source must not expire or be removed with an input, unless `dependsOn` asks for that.
-        guard dependent.cache.isReloadable else {
-            recorder.recordRefusedInput(named: cache.baseName)
+        // A value without another source must not expire or be removed with an input, unless `dependsOn` asks for that. A strict cache
+        // could not keep its promise while the removal of a derived value is retried.
+        guard dependent.cache.isReloadable, !dependent.cache.isStrict else {
+            // A `CodableStore` cannot be listed in `dependsOn`, so the application invalidates such values itself.
+            if !cache.isUntyped {
+                recorder.recordRefusedInput(named: cache.baseName)
+            }
             return
         }
         if !dependencies.addUnlistedInput(cache.name, of: dependent.cache) {
@@ -76,21 +80,19 @@ package final class InputTracker: Sendable {
 
     private func mayBecomeInput(of dependent: InputTracker) -> Bool {
         guard dependent.dependencies === dependencies, dependent.cache.baseName != cache.baseName else { return false }
-        // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, whose reads can bypass the recorder.
-        return cache.failure == nil && !cache.isUntyped && !dependencyNode.isInternal.load(ordering: .relaxed)
+        return cache.failure == nil && !dependencyNode.isInternal.load(ordering: .relaxed)
     }
 
     private func hasInput(_ input: CacheDescriptor) -> Bool {
         cache.options.inputNames.contains(input.baseName) || dependencyNode.unlistedInputs.withLock { $0.contains(input.name) }
     }
 
-    /// Returns a recorder for a load of this cache, or `nil` if the cache is strict and therefore cannot have inputs.
+    /// Returns a recorder for a load of this cache.
     /// - Parameters:
     ///   - expectsReads: Whether a load without recorded reads is assumed to have lost its context. That does not hold for a response
     ///     cache, whose handlers often read no input, or if `dependsOn` is empty.
     ///   - renewal: Selects the inputs that are reloaded first.
-    package func makeInputRecorder(expectsReads: Bool = true, renewal: InputRenewal? = nil) -> InputRecorder? {
-        guard cache.options.quorumSizes == nil else { return nil }
+    package func makeInputRecorder(expectsReads: Bool = true, renewal: InputRenewal? = nil) -> InputRecorder {
         let expectsReads = expectsReads && !cache.options.inputNames.isEmpty
         return InputRecorder(renewal: renewal, expectsReads: expectsReads, start: cluster.now.clock)
     }

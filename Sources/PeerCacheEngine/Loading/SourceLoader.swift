@@ -232,7 +232,7 @@ package final class SourceLoader: Sendable {
     ) async -> LoadLease.Outcome {
         let recorder = inputs.makeInputRecorder(renewal: renewal)
         let context = LoadContext(depth: depth, inputs: recorder, tracker: inputs)
-        let passesOldValue = loader.receivesOldValue && (recorder == nil || old?.isReusable == true)
+        let passesOldValue = loader.receivesOldValue && old?.isReusable == true
         let old = passesOldValue ? old : nil
         let startedAt = statistics.beginLoad()
         defer { statistics.endLoad(since: startedAt) }
@@ -241,8 +241,8 @@ package final class SourceLoader: Sendable {
                 try await context.run { try await loader.load(key.bytes, old) }
             }
             guard var result = loaded else { return .failed(TooManyLoads()) }
-            try recorder?.checkInputs(of: cache)
-            recorder?.apply(to: &result, of: key, in: inputs, old: old)
+            try recorder.checkInputs(of: cache)
+            recorder.apply(to: &result, of: key, in: inputs, old: old)
             complete(&result, of: key)
             return .loaded(result)
         } catch {
