@@ -77,16 +77,14 @@ extension PendingRemovals {
             bytes -= removed.count * PendingRemovals.bytesPerTag
         }
 
-        /// Replaces all items with one removal of each affected cache.
-        mutating func replaceWithCacheRemovals(number: UInt64) {
-            let caches = Set(items.keys.map(\.cache))  // The order does not matter.
-            items = [:]
-            tags = [:]
-            queueFront = []
-            queueBack = []
-            bytes = 0
-            for cache in caches {
-                insert(.cache(cache), number: number)
+        /// Replaces the keys and tags of the selected caches with one removal of each cache.
+        mutating func replaceWithCacheRemovals(number: UInt64, where isSelected: (CacheIndex) -> Bool) {
+            for item in Array(items.keys) {  // The order does not matter.
+                let cacheRemoval = Item.cache(item.cache)
+                guard item != cacheRemoval, isSelected(item.cache) else { continue }
+                remove(item)
+                removeTags(in: item.cache)
+                insert(cacheRemoval, number: number)
             }
         }
 

@@ -102,12 +102,16 @@ package final class PendingRemovals: Sendable {
             }
             state.insert(item, number: number)
 
-            // Over the memory limit, drop the replays first. Clearing whole caches is the last resort.
+            // Over the memory limit, drop the replays first. Clearing values that have no other source is the last resort.
             if state.bytes > bytesMax {
                 dropReplaysOfPlainWrites(number, &state)
             }
             if state.bytes > bytesMax {
-                state.replaceWithCacheRemovals(number: number)
+                let cachesByIndex = caches.byIndex
+                state.replaceWithCacheRemovals(number: number) { cachesByIndex[$0]?.descriptor.isReloadable == true }
+            }
+            if state.bytes > bytesMax {
+                state.replaceWithCacheRemovals(number: number) { _ in true }
             }
         }
     }
