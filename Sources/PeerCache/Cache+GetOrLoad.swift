@@ -168,7 +168,6 @@ extension Cache {
         let startedAt = try untyped.sourceLoader.beginClosure()
         defer { untyped.sourceLoader.endClosure(since: startedAt) }
         let loaded: Loaded<Value> = try await context.run { try await load(replaced) }
-        try inputs.checkInputs(of: untyped.descriptor)
         var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
         // The original belongs to this caller.
         result.value?.object = nil

@@ -123,8 +123,8 @@ package final class InputRecorder: Sendable {
         state.withLock { $0.refusedInputName = name }
     }
 
-    /// Throws if the build has read a cache that cannot become an input, because its value would stay stale after that cache has changed.
-    package func checkInputs(of cache: CacheDescriptor) throws {
+    /// Throws if a loader has read a cache that cannot become an input, because its value would stay stale after that cache has changed.
+    func checkInputs(of cache: CacheDescriptor) throws {
         guard let name = state.withLock({ $0.refusedInputName }) else { return }
         let kind = cache.isStrict ? "strict" : "cache-only"
         let remedy = cache.isStrict ? "Use `.reloadable(ttl:)`" : "Add that cache to `dependsOn`"

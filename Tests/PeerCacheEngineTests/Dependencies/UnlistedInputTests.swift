@@ -77,11 +77,11 @@ import Testing
         try await cache.expect(1, "new")
     }
 
-    @Test func cacheOnlyValueOutlivesACacheThatWasReadBeforeItsBuild() async throws {
+    @Test func cacheOnlyValueOutlivesTheCacheThatItWasBuiltFrom() async throws {
         let peer = try CachePeer.alone()
+        let input = products(peer)
         let carts = peer.cache("carts", key: Int.self, value: String.self, options: .cacheOnly())
-        let product = try await products(peer).get(1)
-        _ = try await carts.getOrLoad(1) { product }
+        _ = try await carts.getOrLoad(1) { try await input.get(1) }
         try await carts.update(1) { $0?.append(" and more") }
         await change(1, to: "new", on: peer)
         try await carts.expect(1, "old and more")
@@ -99,27 +99,11 @@ import Testing
         }
     }
 
-    @Test func cacheOnlyClosureThatReadsAnUnlistedCacheThrows() async throws {
-        let peer = try CachePeer.alone()
-        let input = products(peer)
-        let cache = pages(peer, .closure, options: .cacheOnly())
-        let error = try await expectError(.invalidConfiguration) { _ = try await cache.getOrLoad(1) { try await input.get(1) } }
-        #expect(error?.message.contains("\"products\"") == true)
-        #expect(try await cache.getIfPresent(1) == nil)
-    }
-
-    @Test(arguments: Build.allCases) func strictBuildThatReadsAnotherCacheThrows(build: Build) async throws {
-        let prepare = { @Sendable (peer: CachePeer) in _ = pages(peer, build, options: .strict) }
+    @Test func strictLoaderThatReadsAnotherCacheThrows() async throws {
+        let prepare = { @Sendable (peer: CachePeer) in _ = pages(peer, options: .strict) }
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: prepare) { cluster in
-            let cache = pages(cluster.peers[0], build, options: .strict)
-            let input = products(cluster.peers[0])
-            let error = try await expectError(.invalidConfiguration) {
-                if build == .closure {
-                    _ = try await cache.getOrLoad(1) { try await input.get(1) }
-                } else {
-                    _ = try await cache.get(1)
-                }
-            }
+            let cache = pages(cluster.peers[0], options: .strict)
+            let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
             #expect(error?.message.contains("is strict") == true)
             #expect(try await cache.getIfPresent(1) == nil)
         }
