@@ -26,8 +26,8 @@ final class QuorumCall: Sendable {
         var work: Work
         /// The values that a read has received, by the index of their voter.
         var values: [Int: FoundValue] = [:]
-        /// The message of the last voter that had no room for a write's value.
-        var refusal: String?
+        /// The messages of the voters that have no room for a write's value.
+        var refusals: [String] = []
         var waiter: CheckedContinuation<Outcome, Never>?
         /// The call's result. Only the first one counts.
         var outcome: Outcome?
@@ -173,7 +173,7 @@ final class QuorumCall: Sendable {
             state.work = .read(read)
             return action(step, version: read.version, state.values)
         case .write(var write, let content):
-            let next = action(&write, content, refusal: state.refusal)
+            let next = action(&write, content, refusals: state.refusals)
             state.work = .write(write, content)
             return next
         }
@@ -206,7 +206,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    private func action(_ write: inout QuorumWrite, _ content: Content, refusal: String?) -> Action {
+    private func action(_ write: inout QuorumWrite, _ content: Content, refusals: [String]) -> Action {
         switch write.next() {
         case .query(let voters):
             return .query(voters)
@@ -220,7 +220,9 @@ final class QuorumCall: Sendable {
         case .done(let stamp):
             return .finish(.stored(stamp))
         case .noQuorum:
-            if let refusal, write.stamp == nil {
+            // A retry can succeed if enough voters have failed for other reasons.
+            let hasTooFewVoters = voters.count - refusals.count < localVoter.quorumSizes.readFrom
+            if let refusal = refusals.last, hasTooFewVoters {
                 return .finish(.refused(refusal))
             }
             return .finish(.noQuorum(write.stamp))
@@ -452,7 +454,7 @@ final class QuorumCall: Sendable {
 
     /// A voter without room counts as failed, so the write continues if a read quorum of other voters has room.
     private func handleRefusal(from voter: Int, _ message: String) {
-        state.withLock { $0.refusal = message }
+        state.withLock { $0.refusals.append(message) }
         handleReadResponse(from: voter, nil)
     }
 

@@ -4,8 +4,9 @@
 /// moment, so a healthy cluster sends no additional messages.
 final class MajorityCheck: Sendable {
     private struct Waiter {
-        let since: MonotonicTime
+        var since: MonotonicTime
         let deadline: MonotonicTime
+        let isSending: (@Sendable () -> Bool)?
         let completion: @Sendable (_ hasAnswered: Bool) -> Void
     }
 
@@ -28,10 +29,16 @@ final class MajorityCheck: Sendable {
     }
 
     /// Returns an ID for ``cancel(_:)``.
-    /// - Parameter completion: Called exactly once, on any thread. It receives `false` if the wait is cancelled, the deadline passes, or
-    ///   the lease lapses.
-    func wait(until deadline: MonotonicTime, completion: @escaping @Sendable (_ hasAnswered: Bool) -> Void) -> UInt64 {
-        let waiter = Waiter(since: ClusterClock.monotonicNow, deadline: deadline, completion: completion)
+    /// - Parameters:
+    ///   - isSending: Returns whether a large value is still on its way. Only later answers count, because renewals overtake its chunks.
+    ///   - completion: Called exactly once, on any thread. It receives `false` if the wait is cancelled, the deadline passes, or the lease
+    ///     lapses.
+    func wait(
+        until deadline: MonotonicTime,
+        isSending: (@Sendable () -> Bool)? = nil,
+        completion: @escaping @Sendable (_ hasAnswered: Bool) -> Void
+    ) -> UInt64 {
+        let waiter = Waiter(since: ClusterClock.monotonicNow, deadline: deadline, isSending: isSending, completion: completion)
         let (id, wasRunning) = state.withLock { state in
             state.lastID += 1
             state.waiters[state.lastID] = waiter
@@ -65,10 +72,12 @@ final class MajorityCheck: Sendable {
                 abandonWaiters()
                 return
             }
-            completeWaiters()
-            let hasNewWaiter = state.withLock { $0.waiters.values.contains { $0.since >= askedAt } }
+            let now = ClusterClock.monotonicNow
+            postponeSendingWaiters(to: now)
+            completeWaiters(now: now)
+            let hasNewWaiter = state.withLock { state in state.waiters.values.contains { (askedAt..<now).contains($0.since) } }
             if hasNewWaiter {
-                askedAt = ClusterClock.monotonicNow
+                askedAt = now
                 lease.renewNow()
             }
         } while continuesRunning()
@@ -81,8 +90,14 @@ final class MajorityCheck: Sendable {
         }
     }
 
-    private func completeWaiters() {
-        let now = ClusterClock.monotonicNow
+    private func postponeSendingWaiters(to now: MonotonicTime) {
+        let checks = state.withLock { $0.waiters.compactMapValues(\.isSending) }
+        for (id, isSending) in checks where isSending() {
+            state.withLock { $0.waiters[id]?.since = now }
+        }
+    }
+
+    private func completeWaiters(now: MonotonicTime) {
         let isHeld = lease.isHeld
         let renewedAt = lease.majorityRenewedAt
         let ended = state.withLock { state in

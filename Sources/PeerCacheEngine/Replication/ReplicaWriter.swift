@@ -221,6 +221,11 @@ package final class ReplicaWriter: Sendable {
 
         let eventCountMax = replicas.count + 1
         let (events, continuation) = AsyncStream<WriteConfirmations.Event>.makeStream(bufferingPolicy: .bufferingOldest(eventCountMax))
+        let pendingReplicas = Lock(replicas)
+        let recordResult: @Sendable (PeerID, _ isConfirmed: Bool) -> Void = { replica, isConfirmed in
+            pendingReplicas.withLock { pending in pending.removeAll { $0 == replica } }
+            continuation.yield(.replica(isConfirmed: isConfirmed))
+        }
         let replicateToAll: @Sendable () async -> Void = { [self] in
             await withTaskGroup(of: Void.self) { group in
                 for replica in replicas {
@@ -234,7 +239,7 @@ package final class ReplicaWriter: Sendable {
                             retryingUntil: replicaDeadline,
                             isAbandoned: isAbandoned
                         )
-                        continuation.yield(.replica(isConfirmed: isConfirmed))
+                        recordResult(replica, isConfirmed)
                     }
                 }
             }
@@ -253,7 +258,13 @@ package final class ReplicaWriter: Sendable {
         let needsMajority = needsMajority(by: count, of: replicas, retryingUntil: retryDeadline)
         var majorityWait: UInt64?
         if needsMajority {
-            majorityWait = writes.majority.wait(until: retryDeadline) { continuation.yield(.majority(hasAnswered: $0)) }
+            let isSending: @Sendable () -> Bool = { [cluster] in
+                let pending = pendingReplicas.withLock { $0 }
+                return pending.contains { cluster.health[$0].isAnswering }
+            }
+            majorityWait = writes.majority.wait(until: retryDeadline, isSending: isSending) { hasAnswered in
+                continuation.yield(.majority(hasAnswered: hasAnswered))
+            }
         }
         var confirmations = WriteConfirmations(needed: count, replicas: replicas.count, needsMajority: needsMajority)
         for await event in events {

@@ -48,7 +48,8 @@ import Testing
     }
 
     /// The owner and one replica are no majority of these clusters, so other members must answer in place of the paused replica.
-    @Test(arguments: [4, 5], [1, 300_000]) func writeDoesNotWaitForOnePausedReplica(peerCount: Int, byteCount: Int) async throws {
+    @Test(arguments: [4, 5], [(byteCount: 1, millisecondsMax: 50 as Int64), (300_000, 1_000)])
+    func writeDoesNotWaitForOnePausedReplica(peerCount: Int, test: (byteCount: Int, millisecondsMax: Int64)) async throws {
         try await withTestCluster(peerCount) { cluster in
             let peers = cluster.peers
             let caches = peers.map(cache)
@@ -57,8 +58,28 @@ import Testing
 
             try await cluster.pause(peers[2])
             let start = ClusterClock.monotonicNow
-            try await caches[0].set(key, String(repeating: "v", count: byteCount))
-            #expect(ClusterClock.monotonicNow - start < ClusterClock.tickInterval / 2, "simulated time")
+            try await caches[0].set(key, String(repeating: "v", count: test.byteCount))
+            #expect(ClusterClock.monotonicNow - start < .milliseconds(test.millisecondsMax), "simulated time")
+        }
+    }
+
+    /// Renewals overtake a large value, so they do not show that it will arrive before a split.
+    @Test func largeWriteWaitsForEveryHealthyReplica() async throws {
+        try await withTestCluster(4) { cluster in
+            let peers = cluster.peers
+            let caches = peers.map(cache)
+            try await cluster.settle()
+            let key = try key(of: caches[0], on: peers)
+            let hashed = caches[2].untyped.descriptor.key(key.keyBytes)
+
+            try await cluster.pause(peers[2])
+            let write = Task {
+                try await caches[0].set(key, String(repeating: "v", count: 300_000))
+                return caches[2].untyped.entries.storedValue(hashed) != nil
+            }
+            try await ClusterClock.sleep(for: .milliseconds(50))
+            try await cluster.resume(peers[2])
+            #expect(try await write.value, "the late replica has the value when the write returns")
         }
     }
 
