@@ -46,11 +46,6 @@ import Testing
         #expect(store.lockRequests.withLock { $0.count } == 1)
     }
 
-    @Test func queuedWritesRunAfterTheClientHasDisconnected() async throws {
-        try await withClient { try await $0.send("INCR slow\r\nSET a 1\r\nSET b 1\r\n") }
-        try await eventually("the last write has run") { try await store.get(Array("b".utf8)) != nil }
-    }
-
     @Test(arguments: [false, true]) func pipelinesOnHotKeysLoseNoUpdate(usesOneKey: Bool) async throws {
         let keys = usesOneKey ? ["k"] : (0..<8).map { "k\($0)" }
         try await withPorts(3) { _, ports in

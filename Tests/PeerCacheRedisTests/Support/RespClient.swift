@@ -48,6 +48,11 @@ final class RespClient {
     }
 
     /// Sends a command whose arguments are separated by spaces, without waiting for the reply.
+    /// Closes only the client's output, as `nc -N` does.
+    func finishSending() async throws {
+        try await channel.close(mode: .output)
+    }
+
     func write(_ command: String) async throws {
         try await write(command.split(separator: " ").map(String.init))
     }
