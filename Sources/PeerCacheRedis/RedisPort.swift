@@ -148,6 +148,7 @@ public final class RedisPort: Service, Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
+            .childChannelOption(.allowRemoteHalfClosure, value: true)
             .childChannelOption(.maxMessagesPerRead, value: 1)
             .childChannelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -167,7 +168,7 @@ public final class RedisPort: Service, Sendable {
         channel.closeFuture.whenComplete { [self] _ in
             server.connections.wrappingSubtract(1, ordering: .relaxed)
             state.withLock { $0.connections[ObjectIdentifier(channel)] = nil }
-            server.clients.withLock { $0[Int64(id)] = nil }
+            server.removeSession(Int64(id))
         }
         guard count <= server.limits.connectionsMax else {
             server.connectionsRefused.wrappingAdd(1, ordering: .relaxed)

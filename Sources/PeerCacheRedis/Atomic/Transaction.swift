@@ -37,7 +37,7 @@ struct Transaction: Sendable {
         switch work {
         case .keys, .atomic:
             usesKeys = true
-        case .task(.all, _):
+        case .task(.wholeDatabase, _), .task(.blocking, _):
             usesWholeDatabase = true
         case .task, .reply, .transaction, .close:
             break

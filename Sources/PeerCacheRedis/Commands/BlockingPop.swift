@@ -47,7 +47,7 @@ extension Command {
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
         let timeout = TimeSpan.nanoseconds(Int64(seconds * 1e9))
         let deadline = seconds == 0 ? MonotonicTime.distantFuture : ClusterClock.monotonicNow + timeout
-        return .task(.all) { await poll(command, until: deadline, sessionID: id, server) }
+        return .task(.blocking) { await poll(command, until: deadline, sessionID: id, server) }
     }
 
     /// Runs the command repeatedly until it returns something other than null, the deadline passes, or the client is gone.
@@ -69,6 +69,6 @@ extension Command {
             try? await ClusterClock.sleep(for: min(pause, remaining).duration)
             pause = min(pause * 2, pollIntervalMax)
         }
-        return .error("TRYAGAIN the server is stopping")
+        return .error("TRYAGAIN the server is stopping, or the client has closed its connection")
     }
 }

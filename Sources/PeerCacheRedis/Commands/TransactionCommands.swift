@@ -27,7 +27,7 @@ extension Command {
             throw CommandError("ERR more than \(WatchedKeys.countMax) keys are watched")
         }
         session.watched = watched
-        return .task(.listed) {
+        return .task(.ordinary) {
             do {
                 try await watched.watch(keys, in: database, of: server)
             } catch {

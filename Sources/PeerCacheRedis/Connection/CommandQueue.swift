@@ -22,8 +22,8 @@ struct CommandQueue {
     var count: Int { commands.count + replies.count }
     var firstCommand: Work? { commands.first?.work }
 
-    /// Whether the last command can take very long, as `BLPOP` and `KEYS` can.
-    var mayBlock: Bool { commands.last?.work.involvesAllKeys == true }
+    /// No command is queued behind one that can take very long, so only the last one can be of another kind than `ordinary`.
+    var lastTaskKind: Work.TaskKind { commands.last?.work.taskKind ?? .ordinary }
 
     /// Adds a command that has not started.
     mutating func add(_ work: Work, _ version: RespVersion, byteCount: Int) {
@@ -73,10 +73,5 @@ struct CommandQueue {
         guard let (reply, version) = replies.popFirst() else { return nil }
         replyBytes -= reply.byteCount
         return (reply, version)
-    }
-
-    mutating func removeReplies() {
-        replies.removeAll()
-        replyBytes = 0
     }
 }

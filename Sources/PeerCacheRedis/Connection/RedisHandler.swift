@@ -17,6 +17,14 @@ final class RedisHandler: ChannelInboundHandler {
         case closed
     }
 
+    /// What the client has left of the connection. As on Redis, the commands that have been received run in every state.
+    private enum Client {
+        case sending
+        /// The client has closed its output. It may still read, or may have closed the whole connection.
+        case finished
+        case gone
+    }
+
     /// The state of the loop in `processPending`.
     private enum Processing {
         case idle
@@ -79,6 +87,7 @@ final class RedisHandler: ChannelInboundHandler {
     private var isWritable = true
     private var isReading = true
     private var phase = Phase.open
+    private var client = Client.sending
     private var processing = Processing.idle
     /// The timer that closes the connection after `writeTimeout` or `closeTimeout`. Only one of the two runs at a time.
     private var closeTimer: Scheduled<Void>?
@@ -118,7 +127,7 @@ final class RedisHandler: ChannelInboundHandler {
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         defer { context.fireChannelWritabilityChanged() }
         // A closing connection must keep its timer, because the client may stop reading again.
-        guard phase != .closed else { return }
+        guard phase != .closed, client != .gone else { return }
         isWritable = context.channel.isWritable
         closeTimer?.cancel()
         closeTimer = nil
@@ -138,7 +147,7 @@ final class RedisHandler: ChannelInboundHandler {
             if Self.bufferedBytes(context) < unsent {
                 handler.scheduleWriteTimeout(context)
             } else {
-                context.close(promise: nil)
+                handler.disconnect(context)
             }
         }
     }
@@ -148,19 +157,22 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        // Let the queued commands finish. The client may still want them to run, and may simply not need the replies.
-        phase = .closed
-        closeTimer?.cancel()
-        input = ByteBuffer()
+        client = .gone
+        // Replies are discarded from now on, so no command waits for room for them.
+        isWritable = true
         partialBytes = 0
-        session.transaction = nil
-        resume(context)
+        closeTimer?.cancel()
+        processPending(context)
         context.fireChannelInactive()
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is ServerShutdownEvent {
             startDraining(context)
+        } else if event as? ChannelEvent == .inputClosed, client == .sending {
+            client = .finished
+            partialBytes = 0
+            processPending(context)
         } else {
             context.fireUserInboundEventTriggered(event)
         }
@@ -183,7 +195,7 @@ final class RedisHandler: ChannelInboundHandler {
     private var canStartQueuedCommand: Bool {
         switch execution {
         case .notStarted, .attempted:
-            queue.firstCommand != nil && (phase == .closed || hasRoomForReplies)
+            queue.firstCommand != nil && hasRoomForReplies
         case .postponed, .running:
             false
         }
@@ -192,7 +204,7 @@ final class RedisHandler: ChannelInboundHandler {
     private func canParseCommand(_ context: ChannelHandlerContext) -> Bool {
         guard hasRoomForReplies, rollback == nil, !isPostponed else { return false }
         // Parsing turns an absolute expiry into a TTL and starts a timeout, so it must not happen long before the command runs.
-        guard !queue.mayBlock else { return false }
+        guard queue.lastTaskKind == .ordinary else { return false }
         guard queue.count < window.size, queue.commandBytes < Self.queuedCommandBytesMax else { return false }
         return hasMemoryForCommand(context)
     }
@@ -208,6 +220,9 @@ final class RedisHandler: ChannelInboundHandler {
             // Flushing completed replies makes room for more commands.
             flush(context)
             let needsInput = parseAndDispatch(context)
+            if client != .sending, needsInput || queue.lastTaskKind == .blocking {
+                endSession(context)
+            }
             startQueuedCommands(context)
             repeatPostponedRead(context)
             flush(context)
@@ -226,8 +241,14 @@ final class RedisHandler: ChannelInboundHandler {
         }
         countMemory(context)
         // A `BLPOP` must notice that its client has disconnected.
-        let watchesForClose = queue.mayBlock && !MemoryShare.isLarge(input.readableBytes)
+        let watchesForClose = queue.lastTaskKind == .blocking && !MemoryShare.isLarge(input.readableBytes)
         setAutoRead(context, phase != .open || watchesForClose || canParseCommand(context))
+    }
+
+    /// Call this once the client can send no further command. A `BLPOP` gives up, because its client may not be there for the element.
+    private func endSession(_ context: ChannelHandlerContext) {
+        server.removeSession(session.id)
+        startDraining(context)
     }
 
     /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
@@ -389,7 +410,7 @@ final class RedisHandler: ChannelInboundHandler {
                     handler.countMemory(context)
                     memory.release(countedBytes)
                 }
-                handler.resume(context)
+                handler.processPending(context)
             }
         }
         guard taskID == nil else { return }
@@ -441,22 +462,6 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
-    /// Continues after a task or a write has ended, or after memory has become available.
-    private func resume(_ context: ChannelHandlerContext) {
-        guard phase == .closed else {
-            processPending(context)
-            return
-        }
-        startQueuedCommands(context)
-        queue.removeReplies()
-        // Do not make other clients wait for memory on behalf of one that has disconnected.
-        if isPostponed {
-            queue = CommandQueue()
-            execution = .notStarted
-        }
-        countMemory(context)
-    }
-
     // MARK: Sending
 
     private func flush(_ context: ChannelHandlerContext) {
@@ -492,6 +497,7 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     private func write(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
+        guard client != .gone else { return }
         let byteCount = bytes.readableBytes
         transferredBytes += byteCount
         guard MemoryShare.isLarge(byteCount) else {
@@ -502,7 +508,7 @@ final class RedisHandler: ChannelInboundHandler {
         context.write(wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in
             self.unsentBytes -= byteCount
             // A write can fail at once, while its reply is still being encoded.
-            context.eventLoop.assumeIsolated().execute { self.resume(context) }
+            context.eventLoop.assumeIsolated().execute { self.processPending(context) }
         }
     }
 
@@ -521,12 +527,28 @@ final class RedisHandler: ChannelInboundHandler {
     /// Stops accepting commands, and closes the connection once the queued commands have been answered.
     private func startDraining(_ context: ChannelHandlerContext) {
         guard phase == .open else { return }
-        phase = .draining
+        stopParsing()
         flush(context)
+    }
+
+    /// Closes the connection of a client that holds up others. Only its queued commands still run.
+    private func disconnect(_ context: ChannelHandlerContext) {
+        if phase == .open {
+            stopParsing()
+        }
+        context.close(promise: nil)
+    }
+
+    private func stopParsing() {
+        phase = .draining
+        input = ByteBuffer()
+        partialBytes = 0
+        session.transaction = nil
     }
 
     private func close(_ context: ChannelHandlerContext) {
         phase = .closed
+        guard client != .gone else { return }
         let channel = context.channel
         closeTimer?.cancel()
         closeTimer = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }
@@ -569,7 +591,7 @@ final class RedisHandler: ChannelInboundHandler {
             return {
                 loop.execute {
                     let (handler, context) = bound.value
-                    handler.resume(context)
+                    handler.processPending(context)
                 }
             }
         }
@@ -580,7 +602,8 @@ final class RedisHandler: ChannelInboundHandler {
     /// Updates this connection's share, and gives up its place in the line once it needs no more memory.
     private func countMemory(_ context: ChannelHandlerContext) {
         let bytes = pendingBytes + incompleteBytes
-        memory.update(to: bytes)
+        // When a client closes its output, the channel reads all remaining input, and the limit on connections may no longer bound it.
+        memory.update(to: client == .sending ? bytes : bytes + input.readableBytes)
         guard memory.isInLine else { return }
         if MemoryShare.isLarge(bytes) || isPostponed {
             startTurnTimerIfNeeded(context)
@@ -592,6 +615,11 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func repeatPostponedRead(_ context: ChannelHandlerContext) {
         guard case .postponed(let replyBytes) = execution, let work = queue.firstCommand else { return }
+        // Do not make other clients wait for memory on behalf of one that has gone.
+        guard client != .gone else {
+            finishTask(with: .replies([.null]), commandCount: 1)
+            return
+        }
         guard isWritable, requestMemory(replyBytes, context) else { return }
         execution = .running(reservedBytes: replyBytes)
         countMemory(context)
@@ -615,7 +643,7 @@ final class RedisHandler: ChannelInboundHandler {
             }
             self.turnTimer = nil
             self.endSlowTurn(context)
-            self.resume(context)
+            self.processPending(context)
         }
     }
 
@@ -624,7 +652,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// Takes the turn from a client that keeps others waiting, and frees its memory if the delay is the client's fault.
     private func endSlowTurn(_ context: ChannelHandlerContext) {
         guard !hasUnreadReplies else {
-            context.close(promise: nil)
+            disconnect(context)
             return
         }
         guard pendingBytes == 0 else {
@@ -638,7 +666,7 @@ final class RedisHandler: ChannelInboundHandler {
             try parser.drop(&input, .tooSlow)
             partialBytes = 0
         } catch {
-            context.close(promise: nil)
+            disconnect(context)
         }
     }
 }

@@ -83,6 +83,10 @@ final class RedisServer: Sendable, Redacted {
         }
     }
 
+    func removeSession(_ id: Int64) {
+        clients.withLock { $0[id] = nil }
+    }
+
     /// Verifies a client's credentials. As in Redis, any password is accepted if none is configured.
     func check(user: [UInt8], password: [UInt8]) throws(CommandError) {
         guard user.elementsEqual("default".utf8), accepts(password) else {

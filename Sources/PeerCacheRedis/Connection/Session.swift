@@ -164,9 +164,9 @@ extension Session {
             case .session(let body):
                 return .reply(try body(arguments, &self, server))
             case .server(let body):
-                return .task(.nothing, task(body, arguments, server))
+                return .task(.ordinary, task(body, arguments, server))
             case .database(let body):
-                return .task(.all, task(body, arguments, server))
+                return .task(.wholeDatabase, task(body, arguments, server))
             case .multi, .exec, .discard, .quit, .reset:
                 return .reply(.ok)
             }

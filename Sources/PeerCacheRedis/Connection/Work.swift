@@ -1,23 +1,24 @@
 /// A command that has been parsed and validated, and is ready for ``RedisHandler`` to execute.
 enum Work: Sendable {
-    /// The keys that a task involves.
-    enum KeyScope: Sendable {
-        case nothing
-        case listed
-        case all
+    enum TaskKind: Sendable {
+        case ordinary
+        /// The task involves all keys, as `KEYS` does.
+        case wholeDatabase
+        /// The task waits for another client, as `BLPOP` does.
+        case blocking
     }
 
     case reply(Reply)
     case keys(KeyPlan, database: Int)
     case atomic(AtomicCommand)
-    case task(KeyScope, @Sendable () async -> Reply)
+    case task(TaskKind, @Sendable () async -> Reply)
     case transaction(Transaction)
     /// Closes the connection after sending the reply, if there is one.
     case close(Reply?)
 
-    var involvesAllKeys: Bool {
-        guard case .task(.all, _) = self else { return false }
-        return true
+    var taskKind: TaskKind {
+        guard case .task(let kind, _) = self else { return .ordinary }
+        return kind
     }
 
     /// The command's plan if it only reads keys, in which case it can be repeated.

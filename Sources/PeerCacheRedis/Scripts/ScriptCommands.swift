@@ -72,7 +72,7 @@ extension Command {
         #if Lua
         // Cache the script before compiling it, because the client may have pipelined `EVALSHA` right after this command.
         let script = server.scripts.load(text)
-        return .task(.nothing) {
+        return .task(.ordinary) {
             await ScriptExecutor.run {
                 guard let problem = server.luaStates.compilationError(in: script) else {
                     return .string(script.digest)

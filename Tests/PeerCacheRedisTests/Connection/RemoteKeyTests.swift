@@ -149,7 +149,7 @@ import PeerCacheTestTraits
                 try await one.write("BLPOP l 0")
                 try await Task.sleep(for: .milliseconds(20))
                 server.clients.withLock { $0 = [:] }
-                #expect(try await one.text() == "-TRYAGAIN the server is stopping|")
+                #expect(try await one.text() == "-TRYAGAIN the server is stopping, or the client has closed its connection|")
             }
         }
     }

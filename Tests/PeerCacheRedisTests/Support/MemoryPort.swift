@@ -13,6 +13,7 @@ func withMemoryPort(_ server: RedisServer? = nil, _ body: (RespClient) async thr
     let server = server ?? RedisServer(databases: (0..<2).map { .init(name: "\($0)", store: MemoryStore(isOwner: false)) }, password: nil)
     let tasks = TaskOwner(countMax: 1000)
     let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+        .childChannelOption(.allowRemoteHalfClosure, value: true)
         .childChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 let id = Int64(server.totalConnections.wrappingAdd(1, ordering: .relaxed).newValue)
