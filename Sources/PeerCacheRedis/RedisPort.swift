@@ -165,13 +165,13 @@ public final class RedisPort: Service, Sendable {
         let count = server.connections.wrappingAdd(1, ordering: .relaxed).newValue
         let id = server.totalConnections.wrappingAdd(1, ordering: .relaxed).newValue
         state.withLock { $0.connections[ObjectIdentifier(channel)] = channel }
-        channel.closeFuture.whenComplete { [self] _ in
+        let unregister: @Sendable () -> Void = { [self] in
             server.connections.wrappingSubtract(1, ordering: .relaxed)
             state.withLock { $0.connections[ObjectIdentifier(channel)] = nil }
-            server.removeSession(Int64(id))
         }
         guard count <= server.limits.connectionsMax else {
             server.connectionsRefused.wrappingAdd(1, ordering: .relaxed)
+            channel.closeFuture.whenComplete { _ in unregister() }
             return RefusingHandler()
         }
 
@@ -181,7 +181,9 @@ public final class RedisPort: Service, Sendable {
         }
         let session = Session(id: Int64(id), address: address, isAuthenticated: !server.hasPassword)
         server.clients.withLock { $0[session.id] = session }
-        return RedisHandler(server: server, tasks: tasks, session: session)
+        channel.closeFuture.whenComplete { [server] _ in server.removeSession(Int64(id)) }
+        // A closed connection counts towards the limit, and delays a stop, until its commands have run.
+        return RedisHandler(server: server, tasks: tasks, session: session, onFinish: unregister)
     }
 
     private var connections: [any Channel] { state.withLock { Array($0.connections.values) } }

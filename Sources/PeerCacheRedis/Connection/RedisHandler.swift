@@ -54,6 +54,8 @@ final class RedisHandler: ChannelInboundHandler {
     private static let queuedCommandBytesMax = 1 << 20
     /// No new command starts while the client's queued replies total this many bytes.
     private static let queuedReplyBytesMax = 1 << 20
+    /// This much input is read even while no command can start. A `BLPOP` then notices a disconnect, and a reset loses no short pipeline.
+    private static let readAheadBytes = 16 << 10
     /// Buffered replies are flushed at this size. If the client does not read its replies, its next commands wait.
     private static let flushThreshold = 64 << 10
     /// The capacity of the largest output buffer that a connection keeps for reuse.
@@ -93,8 +95,11 @@ final class RedisHandler: ChannelInboundHandler {
     private var closeTimer: Scheduled<Void>?
     /// Runs while this connection has the turn in the ``ClientMemory``.
     private var turnTimer: Scheduled<Void>?
+    private var onFinish: (() -> Void)?
 
-    init(server: RedisServer, tasks: TaskOwner, session: Session) {
+    /// - Parameter onFinish: Called once the connection has closed and its last command has ended.
+    init(server: RedisServer, tasks: TaskOwner, session: Session, onFinish: (() -> Void)? = nil) {
+        self.onFinish = onFinish
         self.server = server
         self.tasks = tasks
         self.session = session
@@ -156,14 +161,13 @@ final class RedisHandler: ChannelInboundHandler {
         (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
     }
 
-    func channelInactive(context: ChannelHandlerContext) {
+    func handlerRemoved(context: ChannelHandlerContext) {
         client = .gone
         // Replies are discarded from now on, so no command waits for room for them.
         isWritable = true
         partialBytes = 0
         closeTimer?.cancel()
         processPending(context)
-        context.fireChannelInactive()
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
@@ -217,6 +221,11 @@ final class RedisHandler: ChannelInboundHandler {
         guard !isRecursive else { return }
         while processing == .needsPass {
             processing = .inPass
+            // The port cannot drain a connection that has closed. Its local writes must not run after a remote one was cancelled.
+            if client == .gone, phase != .closed, tasks.isStopped {
+                stopParsing()
+                queue = CommandQueue()
+            }
             // Flushing completed replies makes room for more commands.
             flush(context)
             let needsInput = parseAndDispatch(context)
@@ -240,9 +249,11 @@ final class RedisHandler: ChannelInboundHandler {
             input = ByteBuffer()
         }
         countMemory(context)
-        // A `BLPOP` must notice that its client has disconnected.
-        let watchesForClose = queue.lastTaskKind == .blocking && !MemoryShare.isLarge(input.readableBytes)
-        setAutoRead(context, phase != .open || watchesForClose || canParseCommand(context))
+        if client == .gone, phase == .closed {
+            onFinish.take()?()
+            return
+        }
+        setAutoRead(context, phase != .open || canParseCommand(context) || input.readableBytes < Self.readAheadBytes)
     }
 
     /// Call this once the client can send no further command. A `BLPOP` gives up, because its client may not be there for the element.
@@ -285,6 +296,10 @@ final class RedisHandler: ChannelInboundHandler {
             // The parser and the rest of the input share the command's storage, and would keep it after the command has finished.
             parser.releaseCommand()
             input = input.withUnsafeReadableBytes { ByteBuffer(bytes: $0) }
+        }
+        // No full socket would pace these reads, so they could occupy the event loop for long.
+        if client == .gone, work.readPlan != nil {
+            return
         }
 
         switch work {
@@ -551,7 +566,12 @@ final class RedisHandler: ChannelInboundHandler {
         guard client != .gone else { return }
         let channel = context.channel
         closeTimer?.cancel()
-        closeTimer = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }
+        if client == .finished {
+            // This client has asked for its replies, so it may take as long for them as any other.
+            scheduleWriteTimeout(context)
+        } else {
+            closeTimer = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }
+        }
         // Writes complete in order, so this empty write completes once all replies have been sent.
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
     }
@@ -602,8 +622,7 @@ final class RedisHandler: ChannelInboundHandler {
     /// Updates this connection's share, and gives up its place in the line once it needs no more memory.
     private func countMemory(_ context: ChannelHandlerContext) {
         let bytes = pendingBytes + incompleteBytes
-        // When a client closes its output, the channel reads all remaining input, and the limit on connections may no longer bound it.
-        memory.update(to: client == .sending ? bytes : bytes + input.readableBytes)
+        memory.update(to: bytes)
         guard memory.isInLine else { return }
         if MemoryShare.isLarge(bytes) || isPostponed {
             startTurnTimerIfNeeded(context)

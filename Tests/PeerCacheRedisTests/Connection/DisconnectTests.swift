@@ -34,6 +34,21 @@ import Testing
         }
     }
 
+    @Test func closedConnectionCountsTowardsTheLimitUntilItsCommandsHaveRun() async throws {
+        try await withPorts(3, connectionsMax: 1) { _, ports in
+            try await RespClient.connected(to: ports[0].address) { client in
+                try await client.expect("SET n 0", .ok)
+                try await client.send((0..<Self.count).map { "MSET a\($0) 1 b\($0) 1\r\nINCR n\r\n" }.joined())
+            }
+            var value: PeerCacheRedis.Reply?
+            try await eventually("the port admits another client") {
+                try? await RespClient.connected(to: ports[0].address) { value = try await $0.execute("GET n") }
+                return value?.isError == false
+            }
+            #expect(value == .string("\(Self.count)"))
+        }
+    }
+
     /// The port cannot tell whether such a client is still there, so an element that it popped could be lost.
     @Test func blpopEndsWhenItsClientClosesItsOutput() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
