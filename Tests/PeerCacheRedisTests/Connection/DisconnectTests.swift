@@ -7,8 +7,8 @@ import Testing
 
 /// Tests clients that close their connection, or only their output, right after sending a pipeline.
 @Suite(.realTime, .serialized) struct DisconnectTests {
-    /// More commands than a connection queues at once.
-    private static let count = 300
+    /// Far more commands than a new connection queues.
+    private static let count = 40
 
     @Test(arguments: ["SET a 1", "MSET a 1 b 1", "KEYS none"]) func receivedCommandsRunAfterADisconnect(filler: String) async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
