@@ -26,9 +26,8 @@ import Testing
         }
         for (number, clock) in clocks.enumerated() {
             members.append(try MemberProcess("m\(number)", seeds: members.first.map { [$0.address] } ?? [], advertised: 0, clock: clock))
-            if number == 0 {
-                try await eventually("the first member is listening") { !members[0].address.isEmpty }
-            }
+            // If two joined at once, the first member could gain weight between its hello and the other's, and refuse that one for seconds.
+            try await eventually("the member has joined") { !members[0].address.isEmpty && members[0].others.count == number }
         }
         try await eventually("three peers with different clocks are one cluster") {
             // This response means that the member sees 3 members, votes on all its slots, and reports no reason for not being ready.
