@@ -17,7 +17,7 @@ final class RedisHandler: ChannelInboundHandler {
         case closed
     }
 
-    /// What the client has left of the connection. As on Redis, the commands that have been received run in every state.
+    /// The state of the client's end of the connection. As on Redis, the writes that have been received run in every state.
     private enum Client {
         case sending
         /// The client has closed its output. It may still read, or may have closed the whole connection.
